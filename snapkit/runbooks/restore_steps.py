@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -42,6 +43,14 @@ def effects_table(effects: Iterable[Effect], title: str = "Objects that change",
     ordered = sorted(effects, key=lambda effect: effect.happens != "goes away")
     rows = [(effect.happens, effect.table, key_text(effect.key) + effect.label, effect.text) for effect in ordered]
     return Table(title, ("Change", "Table", "Object", "Fields"), rows, collapsed)
+
+
+def record_tables(effects: Sequence[Effect], upload: str) -> list[Table]:
+    """Return the effects of an earlier run's upload. Its losses are never collapsed, so that an export shows them."""
+    lost = [effect for effect in effects if effect.happens != "comes back"]
+    back = [effect for effect in effects if effect.happens == "comes back"]
+    losses = effects_table(lost, f"Objects that the {upload} deletes or reverts")
+    return [replace(losses, always_open=True), effects_table(back, f"Objects that the {upload} brings back")]
 
 
 def deleted_objects(effects: Iterable[Effect]) -> list[str]:

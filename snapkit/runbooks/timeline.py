@@ -98,4 +98,7 @@ class Timeline:
         for entry in self.entries():
             step = entry.step if entry.runbook == runbook else f"{entry.runbook}: {entry.step}"
             rows.append((entry.shown_time, step, entry.status, entry.text))
-        return Table("Timeline", ("Time (UTC)", "Step", "Verdict", "Result"), rows, collapsed=True)
+        # A repeated step has replaced the output of its cell, so only this table still says what it did.
+        attempts = [step for _, step, status, _ in rows if status not in (CONFIRMED, WRITTEN, SEEN)]
+        is_rerun = len(set(attempts)) < len(attempts)
+        return Table("Timeline", ("Time (UTC)", "Step", "Verdict", "Result"), rows, not is_rerun, always_open=is_rerun)

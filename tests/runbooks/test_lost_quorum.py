@@ -54,3 +54,14 @@ def test_peers_json_needs_a_confirmation(monkeypatch):
     with pytest.raises(StepFailedError, match="nothing was written"):
         run.write_peers()
     assert not (run.work / "peers.json").exists()
+
+
+def test_the_timeline_keeps_the_servers_of_a_peers_json_whose_confirmation_was_not_checked(monkeypatch):
+    run = without_leader(monkeypatch, 3, 1)
+    monkeypatch.setattr(run, "_confirm", "5e0c91ab")
+    run.find_survivors(), run.save_state(), run.write_peers()
+    monkeypatch.setattr(run, "_leader", lambda: "rpc0")
+    run.find_survivors(), run.save_state(), run.write_peers()
+    timeline = run.finish().details[-1]
+    assert timeline.always_open
+    assert "keeps s0, and removes s1 (rpc1), s2 (rpc2)" in str(timeline.rows)
