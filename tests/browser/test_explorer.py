@@ -20,6 +20,7 @@ snap = snapkit.open("data/v2.0.5/friday.snap", key="notebook")
 """
 BROWSE = "browser = snapkit.browse(snap)\nbrowser"
 MANY = 20_000
+LAST_GROUP = "a-much-longer-name"
 LOCAL_TIME = re.compile(r"^2026-11-23T22:\d\d:\d\d[.\d]*Z\n.+ \(local time\)$")
 
 
@@ -244,6 +245,8 @@ def test_very_many_allocations_can_be_filtered(lab: Lab, browser) -> None:
         rows.get_by_role("grid").focus()
         page.keyboard.press("End")
         expect(rows.get_by_text(f"job-{(MANY - 1) % 100}", exact=True).last).to_be_visible()
+        longer = rows.get_by_role("gridcell", name=LAST_GROUP, exact=True)
+        assert longer.evaluate("cell => cell.scrollWidth <= cell.clientWidth"), "the column has grown for a later page"
         rows.get_by_role("searchbox").fill("job-7 running")
         expect(rows.get_by_role("status")).to_contain_text(" of ")
         rows.get_by_role("searchbox").fill("job-77 running")
@@ -265,7 +268,7 @@ def very_many() -> bytes:
                 "ID": f"{i:08x}-1111-2222-3333-444444444444",
                 "Namespace": "default",
                 "JobID": f"job-{i % 100}",
-                "TaskGroup": "group",
+                "TaskGroup": LAST_GROUP if i == MANY - 1 else "group",
                 "NodeID": f"{i % 500:08x}-5555-6666-7777-888888888888",
                 "NodeName": f"client{i % 500}",
                 "ClientStatus": "running",
