@@ -7,13 +7,16 @@ import html
 import re
 import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import snapkit
 from snapkit import training
+from snapkit._internal.schema.codec import pack, unpack
 from snapkit.jupyter import wizard as wizard_module
 from snapkit.jupyter.changes import BACKWARDS, NO_VERSION
+from snapkit.jupyter.recovery import version_before
 from tests._internal.raftlog.disks import unpacked
 from tests.conftest import path_of
 from tests.support import agents, damage
@@ -232,6 +235,21 @@ def test_what_a_restore_onto_new_servers_lost_is_recovered_although_its_index_is
         )
 
 
+def test_only_the_page_of_a_variable_names_the_option_that_replaces_it(series):
+    browser = snapkit.browse(series[1], series[2])
+    for table in TABLES:
+        select_web(browser, table)
+        assert recover_to_files(browser) == {"first"}
+        assert ("-force" in text_of(browser.object)) == (table == "variables")
+
+
+def test_a_version_is_found_without_its_number_as_in_a_request_of_a_raft_log(series):
+    with snapkit.open(series[4]) as before, snapkit.open(series[5]) as after:
+        request = unpack(after.records("job_versions")["default", "web", 1]) | {b"Version": 0}
+        action = SimpleNamespace(table="jobs", key=("default", "web"), before=pack(request))
+        assert version_before(action, [before], after) == (after, "jobs", ("default", "web"), 1)
+
+
 # -- into a cluster
 
 
@@ -270,7 +288,27 @@ def test_a_snapshot_of_the_same_address_is_not_taken_for_the_cluster(series):
     assert image_of_web(client) == "example/web:mark-good"
 
 
-# -- Verify
+def test_a_recovery_keeps_the_chosen_view(series):
+    client = training.demo_client(series[2])
+    browser = snapkit.browse(series[2], client)
+    client.delete("/v1/job/web", purge="true")
+    browser.again()
+    assert browser.view.value == "actions"  # There was no choice before.
+    select_web(browser, "jobs", "first", "purged")
+    confirm(browser)
+    assert (image_of_web(client), browser.view.value) == ("example/web:mark-good", "first")
+
+
+# -- Verify and the web UI
+
+
+@pytest.mark.parametrize("earlier", [0, 1])
+def test_the_web_ui_refuses_a_file_that_is_no_longer_the_displayed_snapshot(series, earlier):
+    browser = snapkit.browse(*series[:earlier], shutil.copy(series[1], "latest.snap"))
+    shutil.copy(series[2], "latest.snap")
+    control(browser.widget, "Nomad's web UI").click()
+    assert "has changed since it was opened" in text_of(browser.object)
+    assert browser._served is None
 
 
 def test_verify_says_that_the_file_is_no_longer_the_displayed_snapshot(series):
