@@ -21,6 +21,7 @@ from snapkit._internal.display.theme import Tone
 MAX_LANE = 574  # pixels, for all columns
 MAX_SLOT = 130  # pixels, for a column and the gap before it
 CHARACTER = 6.6  # pixels, on average, at the size of a label
+BOLD_CHARACTER = 9.7  # pixels of `down`, with a margin: it is white, so what sticks out of its cell is invisible
 #: Signs for a cell that is too narrow for its word.
 _SIGNS = {"down": "\N{MULTIPLICATION SIGN}", "impaired": "!"}
 
@@ -163,7 +164,8 @@ class Axis:
             cell.tone, cell.word = state
             if state.tone == "absent" and is_new:
                 cell.word = "removed"
-            fits = len(cell.word) * CHARACTER <= self.slot - self.gap + 2
+            character = BOLD_CHARACTER if state.tone == "down" else CHARACTER
+            fits = len(cell.word) * character <= self.slot - self.gap + 2
             cell.shows_word = is_new and fits
             if not fits:
                 cell.sign = _SIGNS.get(state.tone, "")
@@ -174,18 +176,19 @@ class Axis:
         return cells
 
     def change_lane(self, start: Mark, end: Mark | None = None, *, lasts: bool = False) -> list[Cell]:
-        """Return the lane of a change, with a line to the next change of its object. `lasts`: none was seen."""
+        """Return the lane of a change, with a line to the next change of its object. `lasts`: to the last column."""
         cells = self.blank_lane()
         last = len(cells) - 1
         for mark in filter(None, (start, end)):
             cells[mark.position].marks.append(mark)
-        if end is not None:
-            for cell in cells[start.position : end.position]:
-                cell.line = "through"
-        elif lasts:
+        if lasts:
             for cell in cells[start.position :]:
                 cell.line = "through"
             cells[last].line = "arrow"
+            cells[last].word = "no later change seen" if end is None else "not undone"
+        elif end is not None:
+            for cell in cells[start.position : end.position]:
+                cell.line = "through"
         for position, cell in enumerate(cells):
             cell.label = ", ".join(mark.label for mark in cell.marks)
             room = (last + 1 - position) * self.slot - self.gap

@@ -18,17 +18,29 @@ class FlaggedJob(NamedTuple):
     number: int  # of its finding
     is_new: bool  # whether it did not exist before, so that it has no earlier version to go back to
     was_restarted: bool = False  # whether a flagged version ended a stop or an absence, which a revert would bring back
+    has_later_version: bool = False  # which a revert would undo too
+    has_change: bool = True  # whether its newest version still has the flagged change
+
+    @property
+    def remedy(self) -> str:
+        """`stop`, `revert` or `correct`. Empty if none of these is known to help."""
+        if self.is_new:
+            return "stop"
+        if self.has_later_version:
+            return "correct" if self.has_change else ""
+        return "" if self.was_restarted else "revert"
 
 
 def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
-    """Return the jobs with a flagged version or run that nobody has undone, in the order of the findings."""
+    """Return the jobs with a flagged version or run that nobody has undone, by finding, the new ones first."""
     active: set[Key] = {job.key for job in incident.present if job.now.word != "stopped"}
     added: set[Key] = {job.key for job in incident.present if job.is_followed and job.states[0] == ABSENT}
     first = incident.snapshots[0]
     first_jobs = first.records("jobs")
+    last_jobs = incident.snapshots[-1].records("jobs")
     last_index = incident.snapshots[-1].meta.index or 0
     jobs: dict[Key, FlaggedJob] = {}
-    for number, finding in incident.to_review.items():
+    for number, finding in sorted(incident.to_review.items(), key=lambda each: each[1].is_standing):
         if finding.is_history or finding.outcome == "undone":
             continue
         for action in finding.actions:
@@ -41,7 +53,12 @@ def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
                 continue
             existed = action.key in first_jobs and action.latest_index > (first.meta.index or 0)
             is_new = action.key in added or (is_first_version(action) and not existed)
-            job = jobs.setdefault(action.key, FlaggedJob(short_job_name(key_text(action.key)), number, is_new))
+            job = FlaggedJob(short_job_name(key_text(action.key)), number, is_new)
+            # A finding about several jobs has no outcome if only some of them were changed again.
+            is_replaced = index_of(last_jobs.get(action.key), "JobModifyIndex") > action.latest_index
+            if finding.outcome == "changed again" or (not finding.outcome and is_replaced):
+                job = job._replace(has_later_version=True, has_change=action.key not in finding.ended)
+            job = jobs.setdefault(action.key, job)
             follows_stop = json_of("jobs", action.before).get("Stop")
             if follows_stop or (is_first_version(action) and existed):
                 jobs[action.key] = job._replace(was_restarted=True)

@@ -51,6 +51,12 @@ def _facts(incident: Incident) -> list[str]:
         by_rule.setdefault(finding.check, _title(finding))
     titles = list(by_rule.values())
     jobs = _about_jobs(incident)
+    if new := incident.new_warnings:
+        first = shorten_middle(incident.findings[new[0] - 1].subject, MAX_TITLE)
+        news = f"{len(new):,} new changes need review, starting with {first}"
+        if len(new) == 1:
+            news = f"A change to {first} needs review"
+        titles = [f"{news}. Older error: {titles[0]}"]
     if titles:
         return [*jobs, titles[0]] if incident.leads_with_jobs else titles[:2]
     lead = jobs or [_calm(incident)]

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from snapkit._internal.display.html import display, render
 from snapkit._internal.display.incident_picture import Axis, Cell, Column, Mark, key_of
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.investigate.triage.findings import Event, TriageContent, TriageFinding, count_severities
+from snapkit.investigate.triage.findings import Event, TriageContent, TriageFinding, count_severities, first_to_review
 from snapkit.investigate.triage.questions import questions
 
 MAX_OPEN = 5  # findings before the fold
@@ -35,13 +35,16 @@ def triage_html(triage: TriageContent) -> str:
     rows = finding_rows(triage.finding_list, axis)
     to_review = sum(finding.severity != "note" for finding in triage.finding_list)
     shown, folded = split_rows(rows, min(to_review or len(rows), MAX_OPEN))
+    number = first_to_review(triage.finding_list) or 1
+    lead = triage.finding_list[number - 1] if rows else None
     in_findings = {action for row in (*shown, *folded[:MAX_FOLDED]) for action in row.finding.displayed_actions}
     body = render(
         "suspicious.html",
         triage=triage,
         axis=axis,
         shown=shown,
-        question=" ".join(questions({row.number: row.finding for row in shown[:1]}).values()),
+        lead=lead,
+        question=" ".join(questions({number: lead}).values()) if lead else "",
         folded=folded[:MAX_FOLDED],
         fold_title=fold_title(folded, MAX_FOLDED),
         others=[line for line in triage.lines if line.number is None and not in_findings.issuperset(line.actions)],
@@ -77,10 +80,11 @@ def split_rows(rows: Sequence[FindingRow], count: int) -> tuple[list[FindingRow]
     """Return the rows before the fold, and those in it. Many findings of one rule do not hide those of the others."""
     seen: Counter[str] = Counter()
     priorities = {}
+    lead = first_to_review([row.finding for row in rows])
     for row in rows:
         seen[row.finding.check] += 1
         is_repeat = seen[row.finding.check] > MAX_OF_ONE_RULE
-        priorities[row.number] = row.finding.severity == "note", is_repeat, row.number
+        priorities[row.number] = row.number != lead, row.finding.severity == "note", is_repeat, row.number
     shown = set(sorted(priorities, key=priorities.__getitem__)[:count])
     return [row for row in rows if row.number in shown], [row for row in rows if row.number not in shown]
 
@@ -103,4 +107,5 @@ def _lane(finding: TriageFinding, start: Event, axis: Axis) -> list[Cell]:
         label = "expired" if finding.place.startswith("acl_tokens/") else "removed"
     if end.verb == start.verb:
         label = "reverted" if finding.outcome == "undone" else "changed again"
-    return axis.change_lane(first, Mark(axis.position(end.raft_index), label, is_open=True))
+    remains = finding.outcome == "changed again" and any(each.key not in finding.ended for each in finding.actions)
+    return axis.change_lane(first, Mark(axis.position(end.raft_index), label, is_open=True), lasts=remains)

@@ -116,7 +116,16 @@ class FindingWriter:
             entries=tuple(entries),
             other_titles=tuple(dict.fromkeys(self._other_titles(other_matches, undoing))),
             restates_action=restates_action,
+            ended=tuple(score.matches[0].action.key for score in group if not self._remains(score)),
         )
+
+    def _remains(self, score: ObjectScore) -> bool:
+        """Whether a job still has some of the content that its flagged versions added, or else the main change."""
+        start = self._start(score.matches[0].action)
+        if start.action != Verb.REGISTERED:
+            return False
+        content = {each for match in score.described for each in self._finder.content.indicators(match.action)}
+        return self._outcomes.remains(start, content)
 
     def _title(self, rule: Rule, action: Action) -> str:
         name = _short_name(action) or object_name(action, self._cluster.distinct_names)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
@@ -15,6 +15,7 @@ from snapkit.investigate.triage.lines import Entry, FollowUp, Line, Trail
 
 if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
+    from snapkit.analysis.records.packed import Key
     from snapkit.investigate.triage.exposures import Exposure
     from snapkit.investigate.triage.later_changes import Outcome
 
@@ -97,6 +98,8 @@ class TriageFinding(Finding):
     other_titles: tuple[str, ...] = ()  # those of `also`, with the name of the object
     restates_action: bool = False  # whether `named_title` says no more than the first entry
     is_left_out: bool = False  # whether it is from backups that the series leaves out. Then it has no `actions`
+    #: The objects that are not known to keep the flagged change after a later one. Only jobs are followed that far.
+    ended: tuple[Key, ...] = field(default=(), compare=False)
 
     @property
     def displayed_actions(self) -> set[Action]:
@@ -130,6 +133,12 @@ def count_severities(findings: Iterable[Finding]) -> str:
     """Return `2 errors, 1 warning and 6 notes`. Empty if there is no finding."""
     counts = Counter(finding.severity for finding in findings)
     return joined([counted(counts[severity], severity) for severity in SEVERITIES if counts[severity]], "and")
+
+
+def first_to_review(findings: Sequence[TriageFinding]) -> int | None:
+    """Return the number of the most urgent error or warning that still matters. New ones come before standing ones."""
+    numbers = [number for number, each in enumerate(findings, 1) if each.severity != "note" and not each.is_history]
+    return min(numbers, key=lambda number: findings[number - 1].is_standing, default=None)
 
 
 class TriageContent(Protocol):

@@ -9,10 +9,13 @@ from typing import Literal, TypeAlias
 
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
+from snapkit.analysis.indicators.definitions import Indicator
+from snapkit.analysis.indicators.job_contents import job_content
 from snapkit.analysis.records.changed_fields import changes_of
-from snapkit.analysis.records.packed import Key
+from snapkit.analysis.records.packed import Key, json_of
 from snapkit.investigate.triage.action_index import ClusterActions, is_first_version
 from snapkit.investigate.triage.lasting_access import LastingAccess
+from snapkit.investigate.triage.settings import changed_settings
 
 #: What became of a change. Empty if there is nothing to say: a dispatch or a deletion does not last, and the objects of
 #: one finding can have different outcomes.
@@ -67,6 +70,21 @@ class Outcomes:
         if self._cluster.log is not None and self._cluster.log._is_restored_after(change.latest_index):
             return "", None
         return "no later change seen", None
+
+    def remains(self, change: Action, content: set[Indicator]) -> bool:
+        """Whether the newest version of a job still has what a registration changed. `content`: what that added."""
+        later = self._writes_after(change)
+        if any(write.action in _REMOVALS for write in later):
+            return False
+        job = next((write.after for write in reversed(later) if write.after), change.after)
+        if job is None or self._has_vanished(change) or json_of("jobs", job).get("Stop"):
+            return False
+        if change.before is None or is_first_version(change):
+            return True
+        if content:
+            return not content.isdisjoint(job_content(job))
+        changed = {each.path for each in changed_settings(change) if not each.is_release and not each.is_metadata}
+        return _overlap(changed, {field.path for field in changes_of("jobs", change.before, job)})
 
     def _is_redone(self, undoing: Action, last: Action) -> bool:
         """Whether the last write of an object has a change again, after another write had undone it."""

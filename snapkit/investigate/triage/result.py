@@ -9,11 +9,12 @@ from snapkit._compat import with_old_arguments
 from snapkit._internal.display.frame_layout import with_layout
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.text import counted
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.archive.locations import shown
 from snapkit.findings import Report
 from snapkit.investigate.triage.display import triage_html
-from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding, count_severities
+from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding, count_severities, first_to_review
 from snapkit.investigate.triage.lines import Line, count_kinds
 from snapkit.investigate.triage.terminal import as_text
 
@@ -60,7 +61,10 @@ class Triage(Report):
             first = self.finding_list[self._first_to_review - 1]
             age = ", from before the first snapshot" if first.is_standing else ""
             title = first.named_title or first.title
-            return plain_line(f"Start with finding {self._first_to_review} ({first.severity}{age}): {title}.")
+            answer = f"Start with finding {self._first_to_review} ({first.severity}{age}): {title}."
+            if first.severity != "error" and (errors := sum(each.severity == "error" for each in self.finding_list)):
+                answer += f" The first snapshot already had {counted(errors, 'error')}."
+            return plain_line(answer)
         if any(finding.is_history for finding in self.finding_list):
             return (
                 "The exposed tokens were deleted or have expired. The rules can miss an attack, so review the changes."
@@ -86,15 +90,7 @@ class Triage(Report):
 
     @property
     def _first_to_review(self) -> int | None:
-        """The number of the first new error, or else of any error, or else of a warning that still matters."""
-        findings = list(enumerate(self.finding_list, 1))
-        errors = [(finding.is_standing, number) for number, finding in findings if finding.severity == "error"]
-        if errors:
-            return min(errors)[1]
-        for number, finding in findings:
-            if finding.severity == "warning" and not finding.is_history:
-                return number
-        return None
+        return first_to_review(self.finding_list)
 
     @property
     def routine(self) -> tuple[tuple[str, int], ...]:

@@ -170,7 +170,7 @@ class ObjectScore:
         return Urgency(self.matches[0].is_hard_evidence, points, is_by_suspect, self.rarity)
 
 
-def score_objects(matches: Iterable[Match]) -> list[ObjectScore]:
+def score_objects(matches: Iterable[Match], cluster: ClusterActions) -> list[ObjectScore]:
     """Group the matches by object."""
     objects: dict[tuple[str, tuple[object, ...]], list[Match]] = defaultdict(list)
     for match in matches:
@@ -185,7 +185,19 @@ def score_objects(matches: Iterable[Match]) -> list[ObjectScore]:
 
     for of_object in objects.values():
         of_object.sort(key=title_order)
-    return [ObjectScore(of_object, rarity=-common[of_object[0].rule.id]) for of_object in objects.values()]
+    parts = [part for of_object in objects.values() for part in _old_and_new(of_object, cluster)]
+    return [ObjectScore(part, rarity=-common[part[0].rule.id]) for part in parts]
+
+
+def _old_and_new(matches: list[Match], cluster: ClusterActions) -> list[list[Match]]:
+    """Split the matches on a job or a variable, if an error in the first snapshot would hide a new warning."""
+    old = [match for match in matches if not cluster.is_recent(match.action)]
+    new = [match for match in matches if cluster.is_recent(match.action)]
+    if matches[0].action.table not in ("jobs", "variables") or any(match.is_hard_evidence for match in new):
+        return [matches]
+    if any(match.is_hard_evidence for match in old) and any(match.rule.level == "warning" for match in new):
+        return [old, new]
+    return [matches]
 
 
 def find_suspects(scores: Iterable[ObjectScore], cluster: ClusterActions) -> set[str]:

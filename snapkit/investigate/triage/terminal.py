@@ -9,7 +9,7 @@ from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import capitalized, counted
 from snapkit.analysis.actions import Action
 from snapkit.analysis.records.field_labels import kind_of
-from snapkit.investigate.triage.findings import TriageContent, TriageFinding
+from snapkit.investigate.triage.findings import TriageContent, TriageFinding, first_to_review
 from snapkit.investigate.triage.lines import Entry, Line, Trail, count_kinds, indented
 
 # The limits of the default output. What exceeds one is counted.
@@ -33,6 +33,7 @@ class _Text:
         self._triage = triage
         self._details = details
         self._hint = f" ({hint})" if hint else ""
+        self._lead = first_to_review(triage.finding_list)
         self._printed: set[Action] = set()  # An action below a finding is not listed again.
         self._numbers = {
             action: number for number, each in enumerate(triage.finding_list, 1) for action in each.displayed_actions
@@ -77,7 +78,7 @@ class _Text:
             yield f"Not shown: the explanation and the next step for {counted(unexplained, 'finding')}{self._hint}."
 
     def _is_explained(self, number: int, finding: TriageFinding) -> bool:
-        if self._details or number == 1:
+        if self._details or number in (1, self._lead):
             return True
         return finding.severity == "error" and number <= MAX_EXPLAINED
 

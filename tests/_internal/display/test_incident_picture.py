@@ -48,8 +48,10 @@ def test_a_word_stands_where_the_state_changes():
     assert [cell.word if cell.shows_word else "" for cell in lane] == ["", "healthy", "", "down", "removed"]
 
 
-def test_narrow_cells_have_signs():
-    lane = axis(20).job_lane([HEALTHY] * 18 + [DOWN] * 2)
+@pytest.mark.parametrize("count", [11, 13, 20])
+def test_narrow_cells_have_signs(count):
+    """In Chromium with DejaVu Sans, `down` needs 37 pixels. With 11 snapshots, a cell has 34."""
+    lane = axis(count).job_lane([HEALTHY] * (count - 2) + [DOWN] * 2)
     assert not any(cell.shows_word for cell in lane)
     assert [bool(cell.sign) for cell in lane[-3:]] == [False, True, True]
 
