@@ -89,9 +89,9 @@ def test_each_write_of_a_recovery_stays(client: Client) -> None:
     client.put("/v1/var/config", {"Items": {"password": "bad-hunter2"}})
     for path in MANY:
         client.delete(f"/v1/var/{path}")
-    objects = ["variables/default/*", "acl_policies/deploy"]
+    objects = ["variables/default/*", "acl_policies/deploy", f"acl_tokens/{token['AccessorID']}"]
     parameters = given(client) | {"backup": "new.snap", "overwrite": True}
-    first = run_cells("recover-objects", **parameters, objects=[*objects, f"acl_tokens/{token['AccessorID']}"])
+    first = run_cells("recover-objects", **parameters, objects=objects)
     assert not first.finish().details[-1].always_open
     text = visible(run_cells("recover-objects", **parameters, objects=objects).finish())
     assert all(f"Created variables/default/{path}." in text for path in MANY)
@@ -100,6 +100,10 @@ def test_each_write_of_a_recovery_stays(client: Client) -> None:
     [new] = [each for each in client.get("/v1/acl/tokens").value if each["Name"] == "nightly"]
     assert new["AccessorID"] in text
     assert "hunter2" not in text + Path("work/timeline.jsonl").read_text()
+
+    client.delete(f"/v1/acl/token/{new['AccessorID']}")
+    run_cells("recover-objects", **parameters, objects=objects)
+    assert [each["Name"] for each in client.get("/v1/acl/tokens").value].count("nightly") == 1
 
 
 def test_a_revocation_stays(client: Client) -> None:
