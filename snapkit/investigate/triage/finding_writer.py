@@ -13,6 +13,7 @@ from snapkit._internal.display.text import counted, key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.acl_lines import policy_notes
 from snapkit.analysis.actions import Action, object_name
+from snapkit.analysis.indicators.definitions import Indicator
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.errors import SnapshotError
 from snapkit.findings import Severity
@@ -85,6 +86,9 @@ class FindingWriter:
         command, code = next_step(rule, action, self._holders.get(action), cluster.snapshots, cluster.log)
         tokens = filter(None, map(texts.token, (*actions, *other_actions)))
         outcome, end = self._outcome(start, others)
+        ended = tuple(score.matches[0].action.key for score in group if not self._remains(score))
+        if ended and not others and outcome == "changed again" and start.action == Verb.REGISTERED:
+            end = self._outcomes.ending(start, self._content(group[0])) or end
         return TriageFinding(
             check=f"triage.{rule.id}",
             severity=severity,
@@ -116,16 +120,16 @@ class FindingWriter:
             entries=tuple(entries),
             other_titles=tuple(dict.fromkeys(self._other_titles(other_matches, undoing))),
             restates_action=restates_action,
-            ended=tuple(score.matches[0].action.key for score in group if not self._remains(score)),
+            ended=ended,
         )
 
     def _remains(self, score: ObjectScore) -> bool:
         """Whether a job still has some of the content that its flagged versions added, or else the main change."""
         start = self._start(score.matches[0].action)
-        if start.action != Verb.REGISTERED:
-            return False
-        content = {each for match in score.described for each in self._finder.content.indicators(match.action)}
-        return self._outcomes.remains(start, content)
+        return start.action == Verb.REGISTERED and self._outcomes.remains(start, self._content(score))
+
+    def _content(self, score: ObjectScore) -> set[Indicator]:
+        return {each for match in score.described for each in self._finder.content.indicators(match.action)}
 
     def _title(self, rule: Rule, action: Action) -> str:
         name = _short_name(action) or object_name(action, self._cluster.distinct_names)

@@ -83,7 +83,7 @@ class TriageFinding(Finding):
     tokens: tuple[RecordedToken, ...] = ()  # those that Nomad recorded for `actions`
     start: Event | None = None  # the change that gives the title. For a revert, the change that it undid
     outcome: Outcome = ""  # what became of `start`
-    end: Event | None = None  # the action that undid `start`, or else the next change of its object
+    end: Event | None = None  # the action that undid or ended `start`, or else the next change of its object
     difference: str = ""  # the indicator that decides, or else lines with changes. Empty if the title says it all
     by_others: tuple[Event, ...] = ()  # the first action of each author other than that of `start`
     exposure: Exposure | None = None  # the tokens whose secrets the object had

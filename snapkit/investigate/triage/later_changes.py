@@ -77,14 +77,14 @@ class Outcomes:
         if any(write.action in _REMOVALS for write in later):
             return False
         job = next((write.after for write in reversed(later) if write.after), change.after)
-        if job is None or self._has_vanished(change) or json_of("jobs", job).get("Stop"):
-            return False
-        if change.before is None or is_first_version(change):
-            return True
-        if content:
-            return not content.isdisjoint(job_content(job))
-        changed = {each.path for each in changed_settings(change) if not each.is_release and not each.is_metadata}
-        return _overlap(changed, {field.path for field in changes_of("jobs", change.before, job)})
+        return job is not None and not self._has_vanished(change) and _has_change(job, change, content)
+
+    def ending(self, change: Action, content: set[Indicator]) -> Action | None:
+        """Return the first write after which a job lacks what a registration changed. Releases can come before it."""
+        for write in self._writes_after(change)[:MAX_COMPARED]:
+            if write.action in _REMOVALS or (write.after and not _has_change(write.after, change, content)):
+                return write
+        return None
 
     def _is_redone(self, undoing: Action, last: Action) -> bool:
         """Whether the last write of an object has a change again, after another write had undone it."""
@@ -128,6 +128,18 @@ class Outcomes:
             return False
         names = {name for name, _ in original.items() ^ changed.items()}
         return bool(names) and all(final.get(name) == original.get(name) for name in names)
+
+
+def _has_change(job: bytes, change: Action, content: set[Indicator]) -> bool:
+    """Whether a version of a job can run, and has what an earlier registration changed."""
+    if json_of("jobs", job).get("Stop"):
+        return False
+    if change.before is None or is_first_version(change):
+        return True
+    if content:
+        return not content.isdisjoint(job_content(job))
+    changed = {each.path for each in changed_settings(change) if not each.is_release and not each.is_metadata}
+    return _overlap(changed, {field.path for field in changes_of("jobs", change.before, job)})
 
 
 def _overlap(paths: set[str], others: set[str]) -> bool:

@@ -56,6 +56,13 @@ def test_a_flagged_change_is_followed_while_it_remains(flagged, later, remains):
     assert remedies(incident) == ("If nobody can account for these changes, correct job web." if remains else "")
 
 
+@pytest.mark.parametrize("ending", [release(4), job(config={"image": "nginx:3", "privileged": True}, Stop=True)])
+def test_the_line_of_a_change_passes_a_release_and_ends_with_the_change(ending):
+    incident = incident_of(release(1), release(2, privileged=True), release(3, privileged=True), ending, [])
+    [row] = finding_rows(incident.findings, incident.axis)
+    assert [cell.line for cell in row.lane] == ["", "through", "through", "", ""]
+
+
 def test_each_job_of_one_finding_gets_its_own_remedy():
     names = "blog", "mail"
     flagged = [release(1, name, privileged=True) for name in names]
