@@ -81,6 +81,7 @@ def test_the_changes_of_a_rollback_stay(client: Client) -> None:
     assert f"{saved.name} can't be read" in visible(run.plan())
 
 
+@pytest.mark.essential
 def test_each_write_of_a_recovery_stays(client: Client) -> None:
     token = client.put("/v1/acl/token", {"Name": "nightly", "Type": "client", "Policies": ["deploy"]}).value
     client.save("new.snap")
