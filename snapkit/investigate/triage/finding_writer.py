@@ -17,7 +17,7 @@ from snapkit.analysis.indicators.definitions import Indicator
 from snapkit.analysis.records.changed_fields import noun
 from snapkit.errors import SnapshotError
 from snapkit.findings import Severity
-from snapkit.investigate.triage.action_index import ClusterActions, purpose_of_rule
+from snapkit.investigate.triage.action_index import ClusterActions, purpose_of_rule, registers_job
 from snapkit.investigate.triage.action_texts import MAX_NAMES, ActionTexts
 from snapkit.investigate.triage.exposures import Exposure, Exposures
 from snapkit.investigate.triage.findings import Event, TriageFinding
@@ -87,7 +87,7 @@ class FindingWriter:
         tokens = filter(None, map(texts.token, (*actions, *other_actions)))
         outcome, end = self._outcome(start, others)
         ended = tuple(score.matches[0].action.key for score in group if not self._remains(score))
-        if ended and not others and outcome == "changed again" and start.action == Verb.REGISTERED:
+        if ended and not others and outcome == "changed again" and registers_job(start):
             end = self._outcomes.ending(start, self._content(group[0])) or end
         return TriageFinding(
             check=f"triage.{rule.id}",
@@ -126,7 +126,7 @@ class FindingWriter:
     def _remains(self, score: ObjectScore) -> bool:
         """Whether a job still has some of the content that its flagged versions added, or else the main change."""
         start = self._start(score.matches[0].action)
-        return start.action == Verb.REGISTERED and self._outcomes.remains(start, self._content(score))
+        return registers_job(start) and self._outcomes.remains(start, self._content(score))
 
     def _content(self, score: ObjectScore) -> set[Indicator]:
         return {each for match in score.described for each in self._finder.content.indicators(match.action)}
