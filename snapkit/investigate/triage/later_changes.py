@@ -76,6 +76,9 @@ class Outcomes:
         later = self._writes_after(change)
         if any(write.action in _REMOVALS for write in later):
             return False
+        last_seen = max(self._cluster.snapshots[-1].meta.index or 0, [change, *later][-1].latest_index)
+        if self._cluster.log is not None and self._cluster.log._is_restored_after(last_seen):
+            return False
         job = next((write.after for write in reversed(later) if write.after), change.after)
         return job is not None and not self._has_vanished(change) and _has_change(job, change, content)
 

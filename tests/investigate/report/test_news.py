@@ -1,8 +1,12 @@
 """Triage and the report lead with what is new, and follow a flagged job through its later releases."""
 
+from pathlib import Path
+
 import pytest
 
 import snapkit
+from snapkit._internal.raftlog.entries import NOOP, Entries, Entry
+from snapkit.analysis.log import Log
 from snapkit.investigate.report import facts
 from snapkit.investigate.report.advice_line import what_to_do
 from snapkit.investigate.report.headline import headline
@@ -61,6 +65,15 @@ def test_the_line_of_a_change_passes_a_release_and_ends_with_the_change(ending):
     incident = incident_of(release(1), release(2, privileged=True), release(3, privileged=True), ending, [])
     [row] = finding_rows(incident.findings, incident.axis)
     assert [cell.line for cell in row.lane] == ["", "through", "through", "", ""]
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_change_is_not_known_to_remain_after_a_restore_that_only_the_log_shows(is_restored):
+    states = list(map(snapkit.open, snapshots(release(1), release(2, privileged=True), release(3, privileged=True))))
+    last = states[-1].meta.index
+    indexes = last, last + (2 if is_restored else 1)  # A restore leaves a gap.
+    log = Log(Entries(Path("raft.db"), tuple(Entry(index, 2, NOOP, b"", None) for index in indexes)), states)
+    assert ("(not undone)" in snapkit.triage(states, log=log)._repr_html_()) != is_restored
 
 
 def test_each_job_of_one_finding_gets_its_own_remedy():
