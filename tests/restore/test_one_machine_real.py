@@ -102,6 +102,8 @@ def enable_the_client_too_late(site):
     restart(site, client=False, ttl="2s", without=["server"])
     upload(site, "late.snap", "late")
     wait_for_node(site, "down")
+    # The scheduler marks the allocations as lost a moment later. If the node is back first, a job keeps its disk.
+    until(lambda: not site.current("db") and not site.current("queue"))
     restart(site, client=True)
     site.wait_for_rows(db="1", queue="1")
     resume = ("restore", "--resume", "late/restore.jsonl")
