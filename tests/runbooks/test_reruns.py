@@ -13,6 +13,7 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit.restore.journal import read, state_of
 from snapkit.runbooks.verdict import Verdict
 from tests.restore.restoring import CONFIRM, THURSDAY
 from tests.runbooks.running import RUNBOOKS, run_cells
@@ -64,13 +65,25 @@ def test_the_plan_of_a_restore_stays(client: Client) -> None:
         assert all(f"goes away variables default/{path}" in text for path in MANY)
 
 
+def test_the_summary_of_an_interrupted_rollback_names_its_losses(client: Client) -> None:
+    journal = restored(client).journal
+    client.put("/v1/var/later", {"Items": {"key": "value"}})
+    first, second = (snapkit.UndoRestore(**given(client)) for _ in range(2))
+    first.connect(), first.plan(), first.roll_back()
+    journal.write_bytes(b"".join(journal.read_bytes().splitlines(keepends=True)[:-1]))
+    assert state_of(read(journal)) == "rolling back"
+    second.connect(), second.plan()
+    assert "The rollback deleted variables default/later." in second.roll_back().outcome
+
+
 def test_the_changes_of_a_rollback_stay(client: Client) -> None:
     restored(client)
     for path in MANY:
         client.put(f"/v1/var/later/{path}", {"Items": {"key": "value"}})
     for _ in range(2):
         run = snapkit.UndoRestore(**given(client))
-        run.connect(), run.plan(), run.roll_back()
+        run.connect(), run.plan()
+        assert "The rollback deleted variables default/later/many/00" in run.roll_back().outcome
     text = visible(run.verdicts["Plan"])
     assert "changes acl_policies deploy" in text
     assert all(f"goes away variables default/later/{path}" in text for path in MANY)

@@ -54,3 +54,7 @@ def test_each_front_end_holds_a_job_back_until_its_data_is_in_place(tmp_path, mo
         script("put-back", repr(stopped.value.verdict))
         undo.wait_for_clients(), undo.restart_jobs()
         site.wait_for_rows(db="1212")
+
+        rerun = snapkit.UndoRestore(address=site.client.address, work=tmp_path)
+        rerun.connect(), rerun.plan(), rerun.roll_back(), rerun.wait_for_clients(), rerun.restart_jobs()
+        assert [task for task in rerun.finish().todo if "unsaved data" in task] == []

@@ -161,3 +161,8 @@ def test_the_way_through_the_runbooks(site, tmp_path):
     assert (claims(screen), state_of(read(restore.journal))) == ([DELETION], "rolled back"), screen
     undo.plan(), undo.roll_back(), undo.wait_for_clients(), undo.restart_jobs()
     wait_for_new_disk(site, "2")
+
+    rerun = snapkit.UndoRestore(**options)
+    rerun.connect(), rerun.plan(), rerun.roll_back(), rerun.wait_for_clients(), rerun.restart_jobs()
+    for each in (undo, rerun):
+        assert "Check the sticky disks of default/cache: unsaved data is deleted." in each.finish().todo
