@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import re
 import sys
-import textwrap
 import tomllib
 from collections.abc import Callable
 from functools import partial
 from importlib.resources import files
 from pathlib import Path
 
-from snapkit._internal.manual import manual_page
 from snapkit._internal.procedures import PROCEDURES
 from snapkit._internal.remedies import advice_for
 from snapkit.checks.registry import read_checks
@@ -21,30 +18,12 @@ MARK = "<!-- docs/generate.py writes the rest of this page"
 MAX_REPEATED = 40  # characters. Longer advice stands once, and other checks refer to it
 
 
-def with_links(text: str, directory: str = "") -> str:
+def with_links(text: str, directory: str) -> str:
     """Replace the path of each procedure with a link. `directory` leads from the page to docs/."""
     for procedure in PROCEDURES.values():
         target = directory + procedure.page.removeprefix("docs/")
         text = text.replace(procedure.page, f"[{procedure.title}]({target})")
     return text
-
-
-def section_link(match: re.Match[str]) -> str:
-    """Return a link to a section of another page. The match has its path and its anchor."""
-    title = match[2].replace("-", " ").capitalize()
-    return f"[{title}]({match[1]})"
-
-
-def procedure_sections() -> str:
-    """Return a section for each procedure, with all its conditions."""
-    lines = []
-    for procedure in PROCEDURES.values():
-        lines += ["", f"## {procedure.title}", "", procedure.purpose]
-        for number, (text, command) in enumerate(procedure.instructions(), 1):
-            lines += ["", f"{number}. {text.replace(manual_page(''), 'docs/')}"]
-            if command:
-                lines += ["", textwrap.indent(f"```text\n{command}\n```", "   ")]
-    return re.sub(r"docs/([\w-]+\.md#([\w-]+))", section_link, with_links("\n".join(lines))) + "\n"
 
 
 @advice_for("command")
@@ -95,7 +74,6 @@ def python_entries() -> str:
 
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
-    "procedures.md": procedure_sections,
     "reference/checks.md": partial(check_tables, "snapkit.checks"),
     "reference/preflight.md": partial(check_tables, "snapkit.restore"),
     "reference/python.md": python_entries,

@@ -1,7 +1,7 @@
 """The procedures that an operator carries out on a machine. Only this package has their commands and caveats.
 
-A finding names one with `reference`. A runbook or a numbered list shows its `instructions()`. After a change, run
-`python docs/generate.py`, which writes docs/procedures.md.
+A finding names one with `reference`. A runbook or a numbered list shows its `instructions()`. docs/procedures.md has
+the same steps with the plain case first, so make each change there too. A test compares the two.
 """
 
 from snapkit._internal.procedures.keys import BRING_KEYS
@@ -23,7 +23,7 @@ __all__ = [
     "Procedure",
 ]
 
-#: By the name that `procedure` has in a checks.toml, in the order of the manual.
+#: By the name that `procedure` has in a checks.toml. Each has a section in the manual.
 PROCEDURES = {
     "restart_agent": RESTART_AGENT,
     "bring_keys": BRING_KEYS,

@@ -5,9 +5,6 @@ from snapkit._internal.procedures.restart_agent import RESTART_AGENT
 
 BRING_KEYS = Procedure(
     "Bring keys to a server",
-    "Each server needs the root keys of a backup to decrypt its variables. `snapkit verify --all BACKUP` reports the "
-    "keys that a KMS wraps, and those that the backup lacks. Start a new server once before you copy files, so that "
-    "its directory `server` exists, and has the right owner.",
     (
         Step(
             "add the old servers' `keyring` block to the configuration, and give the server access to that KMS key. "

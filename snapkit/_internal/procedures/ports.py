@@ -5,7 +5,6 @@ from snapkit._internal.procedures.procedure import Procedure, Step
 #: Only the runbook lost-token shows it, so the manual does not have this one.
 CLOSE_PORTS = Procedure(
     "Close the ports",
-    "",
     (
         Step("First close the API (4646), and the servers' RPC port (4647), to all but your own machines."),
         Step(

@@ -56,7 +56,6 @@ class Procedure:
     """What an operator does on a machine."""
 
     title: str
-    purpose: str  # the first paragraph in the manual
     steps: tuple[Step, ...]
     defaults: Mapping[str, str] = field(default_factory=dict)  # for each `<name>` whose value is unknown
 

@@ -8,12 +8,6 @@ KILL_AGENT = "systemctl kill --kill-who=main -s KILL nomad"
 
 RESTART_AGENT = Procedure(
     "Restart an agent",
-    "This applies to a client, and to a server that is also a client. Tasks outlive their agent only if the service "
-    "manager leaves them alone, as systemd does with the `KillMode=process` of Nomad's packages. Look for "
-    "`drain_on_shutdown` in the configuration on the node: neither a snapshot nor a server shows it. If a node has "
-    "drained itself, `nomad node eligibility -enable ID` lets it take work again. If you restart a server that is "
-    "also a client, and the cluster then has no leader for more than about 5 seconds, that client can fail its "
-    "allocations that have a Nomad service.",
     (
         Step(
             "a normal restart ends all its tasks, and leaves the node ineligible. For that agent, replace the "
