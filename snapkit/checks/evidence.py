@@ -35,7 +35,7 @@ from snapkit._internal.hash_chain import (
 )
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.time_units import SECOND
-from snapkit.archive.age_encryption import IdentityMissingError
+from snapkit.archive.age_encryption import IDENTITY_ERRORS
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.checks import evidence_folder
 from snapkit.errors import SnapshotError, SourceError
@@ -222,7 +222,7 @@ def _require_same_members(path: Path, report: Report) -> None:
         return
     try:
         members = archive.read(path, survey=True).members
-    except IdentityMissingError:  # it can't be decrypted here, but its hash is recorded
+    except IDENTITY_ERRORS:  # it can't be decrypted here, but its hash is recorded
         return
     except SourceError:
         raise
