@@ -135,6 +135,15 @@ def test_a_sheet_has_no_formula_and_no_time_zone(monkeypatch):
     assert written[0].to_dict("records") == [{"'=a": "'=1+1", "Time": pd.Timestamp(0)}]
 
 
+def test_a_sheet_of_joined_totals_has_no_formula(tmp_path):
+    openpyxl = pytest.importorskip("openpyxl")
+    frame = snapkit.plain(pd.DataFrame({"JobID": ["=1+1"], "MB": [1]}))
+    totals = frame.groupby(["JobID"])[["MB"]].sum()
+    sheet = totals.add_suffix(" old").join(totals, how="outer").fillna(0).reset_index()
+    sheet.to_excel(tmp_path / "out.xlsx", index=False)
+    assert list(openpyxl.load_workbook(tmp_path / "out.xlsx").active.values)[1] == ("'=1+1", 1, 1)
+
+
 def test_no_top_level_name_is_that_of_a_module():
     modules = {path.stem for path in (DATA.parent / "snapkit").iterdir()} - {"__version__"}
     assert not modules & set(snapkit.__all__)
