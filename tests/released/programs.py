@@ -24,13 +24,14 @@ import sqlite3
 import sys
 import tarfile
 import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import chdir, closing, contextmanager, redirect_stderr, redirect_stdout
 from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
+from unittest import mock
 
 import duckdb
 import pandas as pd
@@ -141,6 +142,46 @@ columns(snapkit.sizes("week/friday.snap"))
 columns(snapkit.open_log(DATA / "who-did-it/server"))
 columns(week())
 """.strip().splitlines()
+#: Programs for commands whose JSON has many sentences. `outline()` returns the exit status, the type of every key at
+#: any depth, and the values of only the keys that follow the command. `against()` does so for a served snapshot. Each
+#: program has a folder of its own, with the `SAMPLES` that it names. The commands in `first` run there before.
+PROGRAMS += """
+outline("why checkout outage/", "job works last_worked first_failed began snapshots.state snapshots.is_down")
+outline("why checkout outage/", "changes.Table changes.Key changes.Action changes.Index changes.Token")
+outline("why search outage/", "job works last_worked first_failed")
+outline("why blog outage/", "job works first_failed began ended")
+outline("why outage/", "job survey.jobs.job survey.jobs.label")
+outline("why outage/monday.snap", "works survey.jobs")
+outline("why checkout outage/monday.snap outage/tuesday.snap", "works start_obstacle_cause.place")
+outline("why label-printer dairy/", "earlier_outages.job earlier_outages.last_worked earlier_outages.first_failed")
+outline("log who-did-it/server", "Index Time Token Accessor Table Key Recovered")
+outline("log who-did-it/server --all", "Index By Type")
+outline("log who-did-it/server --entry 8", "Index Term LogType Time By CommandType Body.Token.Name")
+outline("log who-did-it/server -o writes.csv", "Path Writes")
+outline("log who-did-it/server --append audit.jsonl", "Path Writes Missing")
+outline("log audit.jsonl", "Index Token Table Key", first=["log who-did-it/server --append audit.jsonl"])
+outline("timeline who-did-it/monday.snap who-did-it/friday.snap", "Kind Table Key Index")
+outline("timeline who-did-it/friday.snap --log who-did-it/server --kind 'acl_*'", "Kind Time Token Object")
+outline("timeline outage/monday.snap --kind node", "Kind Node")
+outline("timeline who-did-it/monday.snap --kind job -o events.csv", "Path Events")
+against("v2.0.5/friday.snap", "restore v2.0.5/thursday.snap --plan", "schema confirmation archive.id live.new_servers")
+against("v2.0.5/friday.snap", "restore v2.0.5/thursday.snap --plan", "effects.key effects.happens jobs.id jobs.after")
+against("sticky/planned.snap", "restore sticky/night.snap --plan -o plan.json", "report.ok jobs.disks.to_node")
+against("total-loss/new-servers.snap", "restore total-loss/night.snap --plan", "live.new_servers live.absent_clients")
+against("every-table/every-table.snap", "restore v2.0.5/friday.snap --plan", "live.new_servers")
+against("v2.0.5/friday.snap", RESTORE, "Status Journal Check.schema Check.ok Jobs.Namespace Jobs.Job Jobs.State")
+against("v2.0.5/friday.snap", "restore --resume restore.jsonl --timeout 0", "Status Journal", first=[RESTORE])
+against("v2.0.5/friday.snap", ROLLBACK, "Status Journal", first=[RESTORE])
+""".strip().splitlines()
+RESTORE = "restore v2.0.5/thursday.snap --journal restore.jsonl --confirm f806eeae --timeout 0"
+ROLLBACK = "restore --rollback restore.jsonl --confirm f806eeae --timeout 0"
+SAMPLES = {
+    **{name: DATA / name for name in ("every-table", "outage", "v2.0.5", "who-did-it")},
+    "dairy": DATA.parent / "tests/investigate/why/dairy",  # It has outages that are over.
+    "sticky": Path(__file__).parent / "0.8.0/stored",
+    "total-loss": Path(__file__).parent / "0.7.0/stored",
+}
+JSON_TYPES = {bool: "flag", int: "number", float: "number", str: "text", list: "list", dict: "object"}
 #: Keys whose values are sentences, or depend on the machine or the version. Only their presence is recorded.
 UNSTABLE = {
     "advice", "context", "error", "message", "modified", "notes", "reason", "snapkit", "summary", "why", "findings",
@@ -243,8 +284,75 @@ def helpers(run: Callable[..., tuple[Any, ...]]) -> dict[str, Any]:
     week = cache(lambda: snapkit.Catalog("week/*.snap", store="week-store"))
     nightly = cache(lambda: snapkit.Catalog("nightly/*.snap", store="nightly-store"))
     functions = {each.__name__: each for each in (status, metrics, exported, stored, after_history, pruned, distinct)}
-    functions |= {"columns": columns, "DATA": DATA}
+    functions |= {"columns": columns, "DATA": DATA} | outline_helpers(run)
     return functions | {"cli": command, "week": week, "nightly": nightly, "snapkit": snapkit, "datetime": datetime}
+
+
+def outline_helpers(run: Callable[..., tuple[Any, ...]]) -> dict[str, Any]:
+    """Return the names for the programs that record an outline of a command's JSON."""
+
+    def last_outline(lines: list[str], stable: str) -> dict[str, Any]:
+        for line in lines:
+            exit_status, output, *_ = run(*shlex.split(line), "--json")
+            assert exit_status != 2, f"{line} failed"
+        return {"status": exit_status} | outline_of(json.loads(output), stable.split())
+
+    def outline(line: str, stable: str, first: Sequence[str] = ()) -> dict[str, Any]:
+        with own_folder(line, *first):
+            return last_outline([*first, line], stable)
+
+    def against(state: str, line: str, stable: str, first: Sequence[str] = ()) -> dict[str, Any]:
+        with own_folder(state, line, *first), snapkit.serve(state, version="2.0.5") as cluster:
+            os.environ.update(NOMAD_ADDR=cluster.address, NOMAD_TOKEN=cluster.token)
+            return last_outline([*first, line], stable)
+
+    return {"outline": outline, "against": against, "RESTORE": RESTORE, "ROLLBACK": ROLLBACK}
+
+
+@contextmanager
+def own_folder(*lines: str) -> Iterator[None]:
+    """Change to a new folder with the samples that the lines name, and hide the user's cluster and home directory."""
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(("NOMAD_", "SNAPKIT_"))}
+    with TemporaryDirectory() as folder, chdir(folder), mock.patch.dict(os.environ, kept, clear=True):
+        os.environ["HOME"] = folder  # A restore looks there for the records of lock-outs.
+        for name, source in SAMPLES.items():
+            if any(f"{name}/" in line for line in lines):
+                shutil.copytree(source, name)
+        yield
+
+
+def outline_of(document: Any, stable: Sequence[str]) -> dict[str, Any]:
+    """Return the types at each path of a JSON document, and all values at the paths in `stable`, given without `[]`.
+
+    A path begins with `$`, so `UNSTABLE` hides nothing. The items of a list share a path, so their number may change.
+    """
+    found: dict[str, list[Any]] = {}
+    for path, value in walk(document, "$"):
+        found.setdefault(path, []).append(value)
+    types = {}
+    for path, values in found.items():
+        names = {JSON_TYPES[type(value)] for value in values if value is not None}
+        types[path] = " or ".join(sorted(names)) or ANY
+    outline: dict[str, Any] = {"types": types}
+    for name in stable:
+        paths = [path for path in found if path.replace("[]", "") == f"$.{name}"]
+        if not paths:
+            raise KeyError(name)
+        outline[paths[0]] = found[paths[0]]  # A list comes before its items.
+    if isinstance(document, list):
+        outline["row"] = [dict.fromkeys(document[0], ANY)]  # for the order of the columns
+    return outline
+
+
+def walk(value: Any, path: str) -> Iterator[tuple[str, Any]]:
+    """Yield a JSON value and everything in it, each with its path."""
+    yield path, value
+    if isinstance(value, dict):
+        for key, item in value.items():
+            yield from walk(item, f"{path}.{key}")
+    elif isinstance(value, list):
+        for item in value:
+            yield from walk(item, f"{path}[]")
 
 
 def columns(result: Any) -> dict[str, Any]:

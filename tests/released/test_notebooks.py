@@ -14,7 +14,7 @@ from tests.conftest import DATA
 #: Add a new release at the end. An unchanged notebook then keeps its name in `RESULTS` and in the IDs of the tests.
 RELEASES = [
     "0.6.0", "0.5.0", "0.7.0", "0.9.0", "0.8.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0",
-    "0.14.0", "0.15.0",
+    "0.14.0", "0.15.0", "0.16.0",
 ]  # fmt: skip
 FILES = {file.parent.name: file for file in Path(__file__).parent.glob("*/notebooks.json")}
 
@@ -91,6 +91,7 @@ RESULTS = {
     "0.15.0/02-explore-state": {"len(answer) > 0": True, "len(settings) > 0": True},
     "0.15.0/03-compare-snapshots": {"len(changes.objects) > 0": True},
     "0.15.0/04-restore": {"outcome.status": "restored", "journal.exists()": False},
+    "0.16.0/05-forensics": {"len(hits) > 0": True, "len(rotate) > 0": True},
 }
 WITH_TRUTH_TEST = {"0.5.0/07-who-did-it"}  # It has `if found`, which still works, with a warning.
 PARAMETERS = {"06-fleet": {"backups": "../data/v2.0.5/[tw]*.snap"}}  # its sample takes long to write

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from ..cli import run
-from .programs import ANY, helpers, plain, workspace
+from .programs import ANY, helpers, outline_of, plain, workspace
 
 HERE = Path(__file__).parent
 RELEASED = {file.parent.name: json.loads(file.read_bytes()) for file in HERE.glob("*/outputs.json")}
@@ -98,3 +98,15 @@ def test_additions_are_no_difference():
     assert list(differences({"a": [{"b": 1}], "c": ANY}, {"a": [{"b": 1, "new": 2}], "c": "x", "d": 3})) == []
     assert list(differences({"a": [{"b": 1}]}, {"a": [{"b": 2}]})) == [".a[].b: was 1, and is 2"]
     assert list(differences({"a": [1], "c": ANY}, {"a": [1, 2]})) == [".a: was [1], and is [1, 2]", ".c: is missing"]
+
+
+def test_an_outline_has_the_keys_below_unstable_ones_but_no_sentences():
+    def outline(*findings):
+        return plain(outline_of({"ok": True, "findings": list(findings)}, ["ok"]))
+
+    old = outline({"message": "It is down."})
+    assert list(differences(old, outline({"message": "It does not run."}, {"message": "", "new": 1}))) == []
+    assert list(differences(old, outline({"text": "It is down."}))) == [".types.$.findings[].message: is missing"]
+    assert list(differences(old, outline({"message": 1}))) == [
+        ".types.$.findings[].message: was 'text', and is 'number'"
+    ]

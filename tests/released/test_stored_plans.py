@@ -8,7 +8,7 @@ import pytest
 from snapkit.restore.restore import Plan
 from tests.cli import run
 
-from .stored_files import FRIDAY, MONDAY, SCHEDULE, has, restore, slow, written_by
+from .stored_files import FRIDAY, MONDAY, SCHEDULE, has, restore, slow, unpack, written_by
 
 pytestmark = pytest.mark.usefixtures("stored")
 
@@ -136,4 +136,16 @@ def test_a_plan_with_a_rebuilt_client_can_be_applied(serve):
     assert plan["live"]["rebuilt_clients"] == ["client-1"]
     served = serve("restores/new-planned.snap", plan)
     ran = restore("--apply", file, "--journal", "new.jsonl", *served.options)
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 1), ran
+
+
+@pytest.mark.slow
+@written_by("0.16.0")
+def test_a_plan_without_the_ciphertext_of_a_variable_can_be_applied(serve):
+    unpack("stored.tar.xz")
+    plan = json.loads(Path("stored/plan.json").read_bytes())
+    [variable] = [effect for effect in plan["effects"] if effect["table"] == "variables"]
+    assert variable["values"] == "its encrypted items differ"
+    served = serve("stored/planned.snap", plan)
+    ran = restore("--apply", "stored/plan.json", "--journal", "new.jsonl", *served.options)
     assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 1), ran

@@ -107,6 +107,33 @@ def test_a_restore_rolls_back(serve, work, state):
     assert (runbook.outcome.status, served.uploads) == ("rolled back", 1)
 
 
+# -- recover-objects
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("work", "created"), [("stored/recovered", 0), ("empty", 1)])
+@written_by("0.16.0")
+def test_only_its_timeline_keeps_recover_objects_from_creating_a_token_again(serve, monkeypatch, stored, work, created):
+    """The token got a new ID, which only the sentence `Created TABLE/KEY with the new ID ID.` records."""
+    unpack("stored.tar.xz")
+    monkeypatch.setenv("HOME", str(stored))
+    served = serve("stored/recovered.snap")
+    before = served.tokens()
+    notebook = json.loads(Path("stored/recover-objects.ipynb").read_bytes())
+    parameters, *steps = ["".join(cell["source"]) for cell in notebook["cells"]]
+
+    values = {"display": repr}
+    exec(parameters, values)
+    values.update(served.parameters, backup="night.snap", work=work, overwrite=True)
+    values.update(objects=["acl_tokens/888f0eb2-07c0-9a44-15ff-07bf45824a84", "variables/default/app/config"])
+    for step in steps:
+        exec(step, values)
+
+    assert values["run"].finish().status != "failed"
+    assert served.tokens() >= before
+    assert len(served.tokens() - before) == created
+
+
 # -- lost-token
 
 
