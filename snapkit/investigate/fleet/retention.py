@@ -7,7 +7,7 @@ If a part has kept fewer backups than its count, it also keeps the oldest backup
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, TypeAlias
 
@@ -39,6 +39,14 @@ def parse_rule(text: str) -> dict[str, int]:
     if not any(rule.values()):
         raise SnapshotError("The retention policy keeps nothing", "", "Example: hourly=24,daily=14,monthly=12")
     return rule
+
+
+def combined_rule(rules: Iterable[Keep]) -> dict[str, int]:
+    """Return the rule that keeps what any of some rules keeps. A higher count keeps all that a lower one does."""
+    combined: dict[str, int] = {}
+    for rule in rules:
+        combined |= {part: max(count, combined.get(part, 0)) for part, count in rule.items()}
+    return combined
 
 
 def reasons(timestamps: Sequence[datetime], keep: Keep) -> list[list[str]]:
