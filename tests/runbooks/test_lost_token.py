@@ -163,6 +163,37 @@ def test_a_name_that_an_earlier_release_has_revoked_is_not_revoked_again(tmp_pat
     assert "intern" in {token["Name"] for token in tokens}
 
 
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize("parameter", ["backup", "baseline"])
+def test_the_namesake_of_a_deleted_token_is_not_revoked(parameter: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    with snapkit.serve(THURSDAY) as cluster:
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        client = Client(cluster.address, token=cluster.token)
+        leaked, innocent = (new_token(client, "deploy")["AccessorID"] for _ in range(2))
+        run = snapkit.LostToken(address=cluster.address, confirm=CONFIRM, **{parameter: client.save("night.snap").path})
+        run.regain_access()
+        for deleted in (leaked, innocent):  # With both deleted, the list of secrets would be a guess.
+            client.delete(f"/v1/acl/token/{deleted}")
+            if deleted == leaked or parameter == "backup":
+                with pytest.raises(StepFailedError, match=f"(?=.*{leaked[:8]})(?=.*{innocent[:8]})"):
+                    run.list_secrets("deploy")
+                with pytest.raises(snapkit.SnapshotError):
+                    run.revoke_token()
+                assert deleted == innocent or client.find(f"/v1/acl/token/{innocent}")
+
+
+@pytest.mark.parametrize(("backup", "doubts"), [(THURSDAY, False), ("", True), ("missing", True)])
+def test_the_confirmation_says_if_no_backup_could_show_a_namesake(backup, doubts, monkeypatch) -> None:
+    with snapkit.serve(THURSDAY) as cluster:
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        new_token(Client(cluster.address, token=cluster.token), "deploy", Type="client", Policies=["none"])
+        run = snapkit.LostToken(address=cluster.address, backup=backup)
+        run.regain_access(), run.list_secrets("deploy")
+        with pytest.raises(StepFailedError, match="nothing was written") as failure:
+            run.revoke_token()
+    assert ("whether a deleted token had the same name" in str(failure.value)) == doubts
+
+
 @pytest.mark.essential
 def test_no_token_is_created_or_revoked_without_a_confirmation(monkeypatch: pytest.MonkeyPatch) -> None:
     with snapkit.serve(THURSDAY) as cluster:

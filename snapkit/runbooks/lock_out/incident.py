@@ -20,6 +20,7 @@ class Incident:
     leak: str = ""  # the parameter `leaked`
     leak_is_number: bool = False  # whether papermill has turned a short ID into a number
     leaked: Token | None = None  # the token that it names
+    name_doubt: str = ""  # why that may be the namesake of a deleted token
     leaked_index: int = 0  # the Raft index of that token's creation
     needs_lock_out: bool = False
     rotation_tasks: Sequence[str] = ()  # for the time after the lock-out
