@@ -31,6 +31,7 @@ class TerminalDialog(Dialog):
     """Writes to stderr. A script sees only what a long wait is for."""
 
     def __init__(self, *, may_offer: bool) -> None:
+        self.can_prompt = sys.stdin is not None and sys.stdin.isatty()
         self._may_offer = may_offer
         self._has_uploaded = False
         self._has_given_up = False

@@ -21,6 +21,7 @@ class Dialog:
     """Shows nothing, and asks nothing. The command line overrides it."""
 
     was_prompted = False  # whether a person typed the confirmation
+    can_prompt = False  # whether a ConfirmationError leads to a prompt
     counts_down = False  # whether that person sees a long wait, and can end it
     offers_restart = False  # whether that person is to be asked about the jobs
     only_looks = False  # whether nobody has asked for this check, so that it must not stop a task

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from snapkit._internal.parameters import is_number_of
-from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, Plan
+from snapkit.restore.planning.plan import CONFIRMATION_LENGTH, ConfirmationError, Plan
 
 
 def confirms(given: object, cluster_id: str) -> bool:
@@ -25,3 +25,9 @@ def confirms_restore(given: object, plan: Plan) -> bool:
 def confirms_rollback(given: object, plan: Plan) -> bool:
     """Whether a confirmation names the cluster by its ID before the restore, or by the one that the backup gave it."""
     return confirms_restore(given, plan) or confirms(given, str(plan.archive["cluster_id"] or ""))
+
+
+def wrong_confirmation(given: object) -> ConfirmationError:
+    """Return the error that stops the upload of a backup."""
+    message = f"The confirmation {given!r:.40} is not the beginning of the live cluster's ID. Nothing was sent."
+    return ConfirmationError(message, "", f"Type the {CONFIRMATION_LENGTH} characters that the plan shows.")

@@ -37,7 +37,7 @@ class PlanScreen:
     decision: str
     data_loss: str  # for a prompt: sentences that name the jobs whose sticky data is at risk
     unsaved_disks: frozenset[str]  # the allocations whose loss it names
-    lock_out: str = ""  # the warning that it undoes a lock-out. It comes last, beside the prompt
+    lock_out: str = ""  # the warnings of an undone lock-out and of another cluster. Each prompt repeats them
     undo: str = ""  # whether the restore can be undone. It comes before the decision
 
     def lines(self, *, file: Path | None = None, all_commands: bool = False, width: int = 0) -> list[str]:
