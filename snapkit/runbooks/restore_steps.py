@@ -49,7 +49,7 @@ def record_tables(effects: Sequence[Effect], upload: str) -> list[Table]:
     """Return the effects of an earlier run's upload. Its losses are never collapsed, so that an export shows them."""
     lost = [effect for effect in effects if effect.happens != "comes back"]
     back = [effect for effect in effects if effect.happens == "comes back"]
-    losses = effects_table(lost, f"Objects that the {upload} deletes or reverts")
+    losses = effects_table(lost, f"Objects that the {upload} deletes or overwrites")
     return [replace(losses, always_open=True), effects_table(back, f"Objects that the {upload} brings back")]
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from snapkit import archive
 from snapkit._internal.files import path_exists
 from snapkit._internal.schema.codec import unpack
+from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.log import Log
 from snapkit.archive import copies
 from snapkit.snapshot import Snapshot, open_snapshot
@@ -47,7 +48,8 @@ def open_from_log(log: Log, objects: Sequence[tuple[str, ...]], index: int) -> S
     else:
         base = open_snapshot(EMPTY_STATE)
     state = b"".join(edited(base, edits=edits))
-    meta = {**archive.BARE_META, "ID": f"0-{index}-0", "Index": index}
+    time = max((entry.time or 0 for entry in log._entries.values() if entry.index <= index), default=0)
+    meta = {**archive.BARE_META, "ID": f"0-{index}-{time // MILLISECOND}", "Index": index}
     file = io.BytesIO()
     archive.write_to(file, meta, [state], len(state))
     return open_snapshot(file.getvalue())
