@@ -5,7 +5,15 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
+#: Azure's URLs have the container where others have a user: `abfs://container@account.dfs.core.windows.net/path`.
+AZURE_CONTAINER = re.compile(r"(?:abfss?|az)://([a-z0-9$-]+)@[\w.-]+\.core\.[\w.]+(?=/|$)")
 _HOST = r"(\[[0-9A-Fa-f:.]+\]|[\w.-]+)(:\d+)?"
+
+
+class ShortenedUrl(str):
+    """A URL whose login or query was removed. It may open nothing, or another version of the object."""
+
+    __slots__ = ()
 
 
 class UrlParts(NamedTuple):
@@ -18,13 +26,29 @@ class UrlParts(NamedTuple):
 
     @property
     def shown(self) -> str:
-        return f"{self.scheme}://{self.location}"
+        url = f"{self.scheme}://{self.location}"
+        return ShortenedUrl(url) if self.login or self.query else url
 
     @property
     def has_unencoded_login(self) -> bool:
         """Whether a parser may take a part of the password for the host, the port or the path, and quote that part."""
         authority, *others = re.split(r"[/?#\[\]]", self.login)
         return bool(others) and (":" in authority or "?" in self.login or "#" in self.login)
+
+
+def shown_url(url: str) -> str:
+    """Return a URL without its login and its query."""
+    if isinstance(url, ShortenedUrl):
+        return url
+    if AZURE_CONTAINER.match(url):
+        return ShortenedUrl(url.partition("?")[0]) if "?" in url else url
+    return split_url(url).shown
+
+
+def as_argument(source: str) -> str:
+    """Return a source for a suggested command, or `FILE` if it can't be repeated: standard input, or a secret URL."""
+    is_secret = "://" in source and isinstance(shown_url(source), ShortenedUrl)
+    return "FILE" if is_secret or source in ("-", "<stdin>") else source
 
 
 def split_url(url: str) -> UrlParts:

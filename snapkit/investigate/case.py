@@ -29,6 +29,7 @@ from snapkit._internal.schema.codec import maps
 from snapkit._internal.schema.types import Field, fields, table_type
 from snapkit._internal.shortening import shorten
 from snapkit._internal.time_units import SECOND
+from snapkit._internal.urls import as_argument
 from snapkit.analysis.health.health_tables import failure_reason
 from snapkit.archive.backup_search import backups_in
 from snapkit.checks.evidence import describe_file, refuse_folder_of
@@ -236,8 +237,8 @@ def source_code(snapshot: Snapshot) -> str:
 
 
 def _absolute(source: str) -> str:
-    """Return a path that works in any directory. A URL is unchanged."""
-    return str(Path(source).absolute()) if path_exists(source) else source
+    """Return a path that works in any directory. A URL is unchanged, unless it had a secret."""
+    return str(Path(source).absolute()) if path_exists(source) else as_argument(source)
 
 
 def facts_of(table: str, value: Any) -> dict[str, str]:

@@ -15,7 +15,7 @@ from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model import acl
 from snapkit._internal.parameters import expand_home
-from snapkit.archive import describe
+from snapkit._internal.urls import as_argument
 from snapkit.client.cluster_errors import ServerError
 from snapkit.client.typed_reads import parse_response
 from snapkit.client.upload_result import table_indexes
@@ -152,7 +152,7 @@ def token_command(run: RestoreRunbook, progress: RestoreProgress) -> str:
     if token is None:
         return ""
     source = run.wanted_source()
-    location = describe(source) if "://" in source else str(Path(source).absolute())
+    location = as_argument(source) if "://" in source else str(Path(source).absolute())
     show = ["snapkit", "show", location, "acl_tokens", token.accessor, "--reveal"]
     # The identity can be the secret itself, which must not be printed.
     if run.identity and os.path.isfile(expand_home(run.identity)):  # noqa: PTH113

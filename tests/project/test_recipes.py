@@ -76,7 +76,12 @@ def test_earlier_backups_are_encrypted_and_still_open_after_the_key_is_replaced(
     assert [path.name for path in backups.glob("*.snap")] == ["truncated.snap"]
 
     [old] = (keys / "backup.pub").read_text(encoding="utf-8").split()
-    shell(below(place, recipe("storage", "age-keygen >>")), place)
+    replace_key = recipe("storage", "age-keygen) >>")
+    (place / "client/etc/snapkit").mkdir(parents=True)  # This machine has only the public key.
+    assert shell(below(place / "client", replace_key), place)[0] != 0
+    assert list((place / "client/etc/snapkit").iterdir()) == []
+    (keys / "backup.key").write_text((keys / "backup.key").read_text(encoding="utf-8").strip())  # as if pasted
+    shell(below(place, replace_key), place)
     [new] = (keys / "backup.pub").read_text(encoding="utf-8").split()
     assert new != old
     subprocess.run(["age", "-r", new, "-o", backups / "new.snap.age", place / "backups/monday.snap"], check=True)

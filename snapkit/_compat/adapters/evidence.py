@@ -20,6 +20,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key, l
 from snapkit._internal.files import atomic, lock, open_regular, path_exists, path_is_dir, read_errors, refuse_windows
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import GENESIS, as_written, canonical, digest, parse_canonical, parse_chain
+from snapkit._internal.key_paths import shown_key_path
 from snapkit.checks import evidence, evidence_folder
 from snapkit.checks.evidence import EvidenceEntry, EvidenceProblem
 from snapkit.errors import SnapshotError, SourceError
@@ -89,8 +90,11 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 def _load_key(path: StrPath, kind: type, load: Callable[[bytes], Any]) -> Any:
-    with read_errors(Path(path)):
-        data = Path(path).read_bytes()
+    try:
+        with read_errors(Path(shown_key_path(path))):
+            data = Path(path).read_bytes()
+    except SnapshotError as error:
+        raise error from None  # Its cause can repeat a key.
     with suppress(ValueError, TypeError, UnsupportedAlgorithm):  # their messages may quote the key
         if isinstance(key := load(data), kind):
             return key

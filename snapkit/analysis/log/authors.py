@@ -145,6 +145,9 @@ class Authors:
         if secret:
             self._secrets[secret] = Author(kind, identity, name)
 
+    def owner_of(self, secret: str) -> Author | None:
+        return self._secrets.get(secret)
+
     def of(self, request: RequestType, fields: Mapping[str, Buffer]) -> Author:
         """Return the sender of a request."""
         if secret := str(field_of(fields, "AuthToken") or ""):

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from snapkit._internal.display.text import capitalized, counted, key_text, listed
+from snapkit._internal.urls import as_argument
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.later_lock_out import later_lock_out
@@ -126,7 +127,7 @@ def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockO
         steps.append(ChecklistItem("Review the other ways in", text, objects=_limited(others, limit)))
     is_cut = limit is not None and len(lock_out.rotation.rows) > limit
     if incident.errors and (is_cut or not lock_out.has_secrets):
-        arguments = [repr(file.source) for file in files]
+        arguments = [repr(as_argument(file.source)) for file in files]
         if incident.log is not None:
             arguments.append(f"log={incident.log.source!r}")
         call = f"snapkit.rotation_list({', '.join(arguments)})"

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 from snapkit._internal.display.text import key_text
+from snapkit._internal.urls import as_argument
 from snapkit.analysis.actions import Action
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.investigate.triage.rule_files import NEXT_STEPS, Rule
@@ -55,13 +56,14 @@ def next_step(
     command = rule.next
     if log is not None and action.key and not (holder and holder.has_version):
         command = NEXT_STEPS["history_with_log" if holder else "history_in_log"]["command"]
-    sources = [snapshot.meta.source for snapshot in snapshots]
-    following = [snapshot.meta.source for snapshot in snapshots if (snapshot.meta.index or 0) >= action.latest_index]
+    sources = [as_argument(snapshot.meta.source) for snapshot in snapshots]
+    indexes = [snapshot.meta.index for snapshot in snapshots]
+    following = [source for source, index in zip(sources, indexes, strict=True) if (index or 0) >= action.latest_index]
     values = {
         "first": sources[0],
         "following": following[0] if following else sources[-1],  # Later ones lose the traces of a purged job.
         "last": sources[-1],
-        "file": holder.snapshot.meta.source if holder else sources[-1],
+        "file": as_argument(holder.snapshot.meta.source) if holder else sources[-1],
         "table": action.table,
         "key": key_text(action.key),
         "namespace": "".join(map(str, action.key[:1])),
@@ -71,7 +73,7 @@ def next_step(
     }
     files = sources
     if len(sources) > MAX_FILES:  # only those around the action
-        files = [each.meta.source for each in snapshots if each.meta.index in action.between] or sources[-1:]
+        files = [each for each, index in zip(sources, indexes, strict=True) if index in action.between] or sources[-1:]
     code = _in_python(command, values, files, action.key)
     if any(str(part).startswith("-") for part in action.key):  # it would be parsed as an option
         return "", code

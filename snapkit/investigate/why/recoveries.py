@@ -14,6 +14,7 @@ from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.procedures import BRING_KEYS
 from snapkit._internal.raftlog.verbs import Verb
+from snapkit._internal.urls import as_argument
 from snapkit.analysis.access.task_reads import variables_read
 from snapkit.analysis.actions import Action, object_name
 from snapkit.analysis.health.desired_allocations import current_deployment
@@ -76,7 +77,7 @@ def _path(table: str, key: Sequence[str]) -> str:
 
 
 def _recover(source: Snapshot, *arguments: str) -> tuple[str, ...]:
-    file = source.meta.source
+    file = as_argument(source.meta.source)
     return "snapkit", "recover", f"./{file}" if file.startswith("-") else file, *arguments
 
 

@@ -14,6 +14,7 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.decoding import decoded, read_intact
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.scheduling import Deployment
+from snapkit._internal.urls import as_argument
 from snapkit.restore.objects.older_states import file_of
 from snapkit.snapshot import Snapshot
 
@@ -104,7 +105,7 @@ class WorkingVersions:
         if is_renamed or not file:  # The command would register a renamed job under its old name.
             return fact
         key = key_text((*passed.key, passed.Version))
-        show = shell_line(["snapkit", "show", "--json", "--reveal", "--", file, "job_versions", key])
+        show = shell_line(["snapkit", "show", "--json", "--reveal", "--", as_argument(file), "job_versions", key])
         if any(group.update.Canary and not group.update.AutoPromote for group in passed.TaskGroups or ()):
             return f"{fact}{_BEFORE_COMMAND}`{show} | nomad job run -detach -json -`, and promote any canaries."
         return f"{fact}{_BEFORE_COMMAND}`{show} | nomad job run -json -`."

@@ -24,6 +24,7 @@ from snapkit._internal.formats import PLAN
 from snapkit._internal.hash_chain import canonical, digest
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import phase
+from snapkit._internal.urls import as_argument
 from snapkit.archive import RereadableSource, Source, describe
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError
@@ -331,7 +332,7 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         first = next((finding for finding in run_checks(inputs).finding_list if finding.severity == "error"), None)
         if first is None:
             message = "The restore can't be planned, because the backup can't be read."
-            raise RestoreError(message, "", f"Run `snapkit verify {shlex.quote(source.name)}` to see why.")
+            raise RestoreError(message, "", f"Run `snapkit verify {shlex.quote(as_argument(source.name))}` to see why.")
         raise RestoreError(first.message, first.place, first.advice)
     archive_facts: PlannedArchive = {
         "source": source.path or source.name,
