@@ -21,8 +21,12 @@ from pathlib import Path
 from typing import Self
 
 from snapkit._internal.kernel import wait_for_queued_cells
+from snapkit._internal.urls import shown_url
 
 DID_YOU_MEAN = "Did you mean"
+NOT_SHOWN = "[not shown, because it may be a key and not a path]"
+_KEY_TEXT = re.compile(r"AGE-SECRET-KEY-1|AGE-PLUGIN-|-----BEGIN ", re.IGNORECASE)
+_URL_AS_PATH = re.compile(r"([a-z][a-z\d]+):/([^/].*[@?].*)", re.DOTALL)  # `Path` joins the two slashes.
 OUT_OF_MEMORY = "Out of memory. Read fewer files at once, or use a machine with more memory."
 
 
@@ -61,6 +65,15 @@ def suggest(name: str, choices: Sequence[str]) -> str:
     return ""
 
 
+def shown_place(place: str) -> str:
+    """Return the place of an error without a secret that the user has given instead of a local path."""
+    if _KEY_TEXT.search(str(place)):
+        return NOT_SHOWN
+    if url := _URL_AS_PATH.fullmatch(str(place)):
+        return shown_url(f"{url[1]}://{url[2]}")
+    return place
+
+
 class SnapshotError(Exception):
     """The base class of all exceptions for invalid input.
 
@@ -73,6 +86,7 @@ class SnapshotError(Exception):
     """
 
     def __init__(self, message: str, place: str = "", advice: str = "") -> None:
+        place = shown_place(place)
         super().__init__(message, place, advice)  # copy and pickle need the arguments
         self.message = message
         self.place = place

@@ -20,7 +20,7 @@ IGNORED_BESIDE = {
     ("restore", "--skip-safety-save"): "--safety",
     ("verify", "--check-evidence"): "--against --digest --evidence --output --peers --rehearse --salvage --target",
 }
-_LONG_OPTION = re.compile(r"--([a-z][a-z-]*)?")  # also one that the command lacks, and the end of the options
+_LONG_OPTION = re.compile(r"--([A-Za-z][A-Za-z_-]*)?")  # also a misspelled one, and the end of the options
 
 
 class _Option(NamedTuple):
@@ -46,6 +46,8 @@ def dropped_values(command: str, words: Sequence[str], params: Iterable[Any], re
     rest = iter(words)
     for word in takewhile(lambda word: word != "--", rest):
         name, value = _split(word)
+        while value and len(name) == 2 and name in known and known[name].is_flag:  # `-in` is `-i -n`.
+            name, value = _split(f"-{value}")
         if name not in known:
             continue
         option = known[name]

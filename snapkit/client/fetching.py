@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.remedies import remedy
+from snapkit._internal.urls import as_argument
 from snapkit.archive.age_encryption import Recipient
 from snapkit.archive.storage import describe, is_listable
 from snapkit.client.client import SNAPSHOT, Client
@@ -54,7 +55,7 @@ def require_local(destination: str) -> None:
         return
     url = describe(destination)
     if is_listable(destination.lower()):
-        advice = remedy("read_or_save_url", word=shlex.quote(url))
+        advice = remedy("read_or_save_url", word=shlex.quote(as_argument(url)))
     else:
         address = url.rstrip("/").removesuffix(SNAPSHOT)
         advice = remedy("fetch_from", url=address, word=shlex.quote(address))

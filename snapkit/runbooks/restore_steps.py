@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import warnings
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -115,13 +116,17 @@ def save_new_backup(run: RestoreRunbook, progress: RestoreProgress, save_to: str
         target = str(run.new_file("after-restore.snap" + (age_encryption.SUFFIX if encrypt_to else "")))
     elif not target.lower().endswith((".snap", age_encryption.SUFFIX)):
         target = f"{target.rstrip('/')}/"
-    saved = run.client.save(target, encrypt_to=encrypt_to)
+    with warnings.catch_warnings(record=True) as caught:  # such as about a recipient, which belongs in the record
+        warnings.simplefilter("always", UserWarning)
+        saved = run.client.save(target, encrypt_to=encrypt_to)
+    problems = [str(each.message) for each in caught if issubclass(each.category, UserWarning)]
     try:
         report = _verify_new_backup(run, progress, saved.path)
     except (age_encryption.IdentityMissingError, age_encryption.WrongIdentityError):
         return run.ok(
             f"Saved `{saved.path}`. Only its checksums were verified, because its age identity is missing.",
             warn=True,
+            todo=problems,
         )
     relevant = (f for f in report.finding_list if f.severity == "error" or f.check == "refs.variable-key")
     table = run.findings("Findings", relevant)
@@ -129,9 +134,9 @@ def save_new_backup(run: RestoreRunbook, progress: RestoreProgress, save_to: str
         run.fail(f"The new backup {saved.path} does not pass verification.", "Run this cell again.", table)
     key_findings = [finding for finding in report.finding_list if finding.check == "refs.variable-key"]
     todo = ["Check that your backup job runs, and restart programs that watch the cluster, such as proxies."]
-    todo += dict.fromkeys(finding.advice for finding in key_findings)
+    todo += [*dict.fromkeys(finding.advice for finding in key_findings), *problems]
     text = f"Saved {'and encrypted ' if encrypt_to else ''}`{saved.path}`. It passes verification."
-    return run.ok(text, table, warn=key_findings, outcome=f"The new backup is `{saved.path}`.", todo=todo)
+    return run.ok(text, table, warn=key_findings or problems, outcome=f"The new backup is `{saved.path}`.", todo=todo)
 
 
 def _verify_new_backup(run: RestoreRunbook, progress: RestoreProgress, path: str) -> Report:

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from snapkit.archive.age_encryption import WrongIdentityError
-from snapkit.archive.backup_search import is_named_like_backup, why_not_checked
+from snapkit.archive.backup_names import BackupNames
+from snapkit.archive.backup_search import why_not_checked
 from snapkit.archive.storage import GoneError
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.findings import Finding
@@ -44,8 +45,8 @@ class SkippedBackup(NamedTuple):
 
 def of_nomad(skipped: Iterable[SkippedBackup], backups: Sequence[ListedBackup]) -> list[SkippedBackup]:
     """Return the skipped files that are backups of Nomad, by their headers or their names."""
-    real = [backup.location.path for backup in backups if backup.snapshot_id]
-    return [each for each in skipped if is_named_like_backup(each.backup.location.path, real)]
+    names = BackupNames(backup.location.path for backup in backups if backup.snapshot_id)
+    return [each for each in skipped if names.may_be_backup(each.backup.location.path)]
 
 
 def skipped_table(title: str, skipped: Iterable[SkippedBackup]) -> Table:

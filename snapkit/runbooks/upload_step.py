@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any, cast
 from snapkit._compat.modules import with_moved_names
 from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.key_paths import identity_file
 from snapkit._internal.model import acl
-from snapkit._internal.parameters import expand_home
 from snapkit._internal.urls import as_argument
 from snapkit.client.cluster_errors import ServerError
 from snapkit.client.typed_reads import parse_response
@@ -154,9 +154,8 @@ def token_command(run: RestoreRunbook, progress: RestoreProgress) -> str:
     source = run.wanted_source()
     location = as_argument(source) if "://" in source else str(Path(source).absolute())
     show = ["snapkit", "show", location, "acl_tokens", token.accessor, "--reveal"]
-    # The identity can be the secret itself, which must not be printed.
-    if run.identity and os.path.isfile(expand_home(run.identity)):  # noqa: PTH113
-        show.append(f"--identity={Path(expand_home(run.identity)).absolute()}")
+    if key_file := identity_file(run.identity):
+        show.append(f"--identity={Path(key_file).absolute()}")
     return f"NOMAD_TOKEN=$({shell_line(show)} | jq -er .SecretID) && export NOMAD_TOKEN"
 
 

@@ -233,4 +233,4 @@ def _files_in(keystore: Path) -> list[Path]:
         advice = "Specify the keystore directory of a server."
         raise SourceError(
             f"The keystore can't be read ({error.strerror}).", str(keystore), advice
-        ).with_directory() from error
+        ).with_directory() from None  # The cause would repeat the path, which may be a key.

@@ -91,6 +91,8 @@ def test_an_option_without_effect_gets_a_note(command, option):
         ("recover", FRIDAY, "jobs/shop/web", "--to", "--dry-run"),
         ("fleet", "list", FRIDAY, "--show", "--json"),  # a deprecated command
         (FRIDAY, "--identity", "--json"),
+        ("recover", FRIDAY, "jobs/shop/web", "--to", "--dry_run"),
+        ("search", FRIDAY, "web", "-in", "--json"),
     ],
 )
 def test_the_error_comes_before_anything_is_written(words, tmp_path, monkeypatch):

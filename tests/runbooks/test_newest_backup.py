@@ -9,7 +9,7 @@ import pyrage
 import pytest
 
 import snapkit
-from snapkit.archive.backup_search import is_named_like_backup
+from snapkit.archive.backup_names import BackupNames
 from snapkit.runbooks.backup_comparison import compare_with_backups
 from snapkit.runbooks.verdict import StepFailedError
 from tests.cli import run
@@ -100,11 +100,21 @@ def test_an_unreadable_file_stops_the_runbook_only_if_it_is_named_like_a_backup(
         *((name, True) for name in ("by-hand.snap", "NOMAD.SNAP.GZ.AGE", "nomad-vault1.snap", "nomad-20270104.age")),
         *((name, True) for name in ("nomad.tar.gz.gpg", "consul-and-more-7.bak")),
         *((name, False) for name in ("nomad-backup.log.1.gz", "nomad-token", "nomad.hcl", "snapkit.env.age")),
-        ("consul-1.snap", False),
+        *((name, True) for name in ("nomad-v1.11.3.age", "nomad-2.snap.age.1", "latest.snap.age", "key-change.snap")),
+        *((name, False) for name in ("consul-1.snap", "vault/1.snap.age", "nomad-tls.zip.age", "2027.snap.gpg")),
     ],
 )
 def test_the_names_that_suggest_a_backup(name, expected):
-    assert is_named_like_backup(f"/b/{name}", ["/b/consul-and-more-6.bak"]) is expected
+    names = BackupNames(["/b/consul-and-more-6.bak", "/b/latest.snap", "/b/2027.snap"])
+    assert names.may_be_backup(f"/b/{name}") is expected
+
+
+def test_the_encrypted_copy_of_a_backup_is_no_newer_backup(cluster, monkeypatch):
+    monkeypatch.delenv("SNAPKIT_IDENTITY")
+    Path("prod").mkdir()
+    Path("prod/20270102.tgz").write_bytes(THURSDAY.read_bytes())
+    Path("prod/20270102.tgz.age").write_bytes(FOR_NEW_KEY)
+    assert connected(snapkit.RestoreCluster, cluster).choose_backup().status == "ok"
 
 
 def test_a_damaged_backup_is_skipped_and_the_confirmation_says_so(cluster):
@@ -159,9 +169,11 @@ def test_recover_warns_of_a_backup_that_a_fast_clock_has_dated(first_time, warns
 
 
 @pytest.mark.parametrize("has_key", [True, False])
-def test_the_summary_names_the_plaintext_to_a_user_with_a_key(has_key, cluster, monkeypatch):
+def test_the_summary_names_the_plaintext_and_a_recipient_that_was_left_out(has_key, cluster, monkeypatch):
     if not has_key:
         monkeypatch.delenv("SNAPKIT_IDENTITY")
     runbook = connected(snapkit.RestoreCluster, cluster, THURSDAY, confirm=CONFIRM, work="work")
     runbook.choose_backup(), runbook.plan(accept="preflight.data-lost"), runbook.restore()
     assert (f"{Path('work/restore-before.snap').absolute()} is not encrypted" in repr(runbook.finish())) == has_key
+    assert runbook.save_backup(encrypt_to=f"{OLD.to_public()}\nnot a key").status == "warning"
+    assert "not encrypted for line 2" in repr(runbook.finish())

@@ -118,6 +118,7 @@ def test_random_keys_are_hidden_and_ordinary_paths_are_shown():
     ]
     assert [text for text in texts if shown_key_path(text) == text] == []
     paths = ["key", "~/.ssh/id_ed25519", '"backup.key"', f"/srv/releases/{'3f' * 20}/identity", r"C:\Users\Ann\key"]
+    paths += ["nomad-production-backup-identity-key"]
     paths += ["secrets/production/nomad-backups/identity", "/Users/ann/OneDrive/MyKeys/NomadProd/backup.key"]
     assert list(map(shown_key_path, paths)) == paths
 
@@ -168,6 +169,25 @@ def test_the_credentials_in_a_url_are_never_repeated_and_no_command_has_the_rest
     assert "FILE" in text or web in text
 
 
+@pytest.mark.parametrize("secret", ["https://ann:planted@example.invalid/a.key?sig=planted", AGE], ids=["url", "key"])
+def test_a_secret_in_place_of_any_local_path_is_never_repeated(secret, folder):
+    file = WEEK / "monday.snap"
+    for words in (
+        ("log", secret),
+        ("rebuild", secret, "out.snap"),
+        ("triage", file, "--log", secret),
+        ("verify", file, "--keystore", secret),
+        ("recover", file, "jobs/shop/web", "--to", secret),
+        ("report", file, "-o", secret),
+        ("fetch", "--encrypt-to", secret),
+        ("verify", "a.snap.age", "--identity", f"{secret}x"),
+        ("compare", file, file, "-i", secret),
+    ):
+        ran = run(*words)
+        assert (ran.status, "planted" in ran.err, leaks(ran.out + ran.err, AGE)) == (2, False, False), words[0]
+    assert [path.name for path in folder.iterdir()] == ["a.snap.age"]
+
+
 def test_a_url_without_credentials_stays_in_a_command(web):
     assert f"snapkit show http://{web}/thursday.snap" in run(f"http://{web}/thursday.snap").out
 
@@ -185,6 +205,8 @@ def test_the_secret_of_a_token_is_never_repeated_and_never_clears_the_token(fold
             ("case", "case.jsonl", file, "acl_tokens", secret),
             ("recover", file, f"acl_tokens/{secret}", "--to", "files"),
             ("log", LOG, "--token", secret),
+            ("log", LOG, "--token", secret[:-1]),
+            ("recover", "--from-log", LOG, f"acl_tokens/{secret}", "--to", "files"),
         ):
             text = everything_from(folder, *words)
             assert (leaks(text, secret), "AccessorID" in text) == (False, True), words[0]

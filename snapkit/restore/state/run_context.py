@@ -13,7 +13,6 @@ import msgspec
 
 from snapkit._internal.files import path_exists
 from snapkit._internal.hash_chain import ChainError
-from snapkit.archive.age_encryption import plaintext_warning
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.restore.journal import Journal, Status, moved_with
@@ -22,6 +21,7 @@ from snapkit.restore.options import Options
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.state.check_result import CheckResult
+from snapkit.restore.state.plaintext import plaintext_left
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,11 +138,5 @@ class RestoreRun:
             server_error=server_error,
             # The state of new servers has no jobs, so a rollback to it is refused while clients run any.
             can_roll_back=status == "restored" and is_saved and not self.plan.has_new_servers,
-            _plaintext_warning=plaintext_warning(self._saved_states(), self.options.identity),
+            _plaintext_warning=plaintext_left(self.journal.entries, self.options.identity),
         )
-
-    def _saved_states(self) -> list[str]:
-        """Return the safety snapshot, and the states that rollbacks have saved, unless they were deleted."""
-        saves = [line for line in self.journal.entries if line.step == JournalStep.ROLLBACK_SAVE]
-        files = dict.fromkeys([self.safety, *(line.details.get("path", "") for line in saves)])
-        return [file for file in files if file and path_exists(file)]
