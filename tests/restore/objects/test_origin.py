@@ -11,6 +11,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.client.cluster_errors import PermissionDeniedError
+from snapkit.jupyter.recovery import StoredObject, recovery_form
 from snapkit.restore.objects.origin import origin_of
 from tests.cli import run
 from tests.conftest import path_of
@@ -94,6 +95,13 @@ def test_each_front_end_tells_another_cluster_from_its_own_and_a_rebuilt_one(rel
             assert ("revert" in ran.out, "after the snapshot" in ran.out) == (not is_other, not is_other), source
             assert ("other servers" in ran.out) == (source == "lost.snap")
         assert WARNING in run("recover", "staging.snap", "--changed", "variables", "--to", "files").err
+
+        for name in ("prod", "staging"):
+            with snapkit.open(f"{name}.snap") as backup:
+                form = recovery_form(StoredObject(backup, "variables", ("default", "db")), prod, "0123abcd", print)
+            preview, controls = form.children
+            shown = preview.value, controls.children[0].description
+            assert [WARNING in text for text in shown] == [name == "staging"] * 2
 
         with mock.patch.object(Client, "snapshot", side_effect=AssertionError("a download")):
             recovery = snapkit.recover(prod, "staging.snap", DB, overwrite=True)
