@@ -26,7 +26,7 @@ from snapkit._internal.urls import shown_url
 DID_YOU_MEAN = "Did you mean"
 NOT_SHOWN = "[not shown, because it may be a key and not a path]"
 _KEY_TEXT = re.compile(r"AGE-SECRET-KEY-1|AGE-PLUGIN-|-----BEGIN ", re.IGNORECASE)
-_URL_AS_PATH = re.compile(r"([a-z][a-z\d]+):/([^/].*[@?].*)", re.DOTALL)  # `Path` joins the two slashes.
+_URL_AS_PATH = re.compile(r"([a-z][a-z\d]+)://?(\S*[@?]\S*)")  # `Path` joins the two slashes.
 OUT_OF_MEMORY = "Out of memory. Read fewer files at once, or use a machine with more memory."
 
 

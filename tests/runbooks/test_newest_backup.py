@@ -47,7 +47,7 @@ def connected(kind, cluster, backup="prod", **options):
     return runbook
 
 
-@pytest.mark.essential(cases=2)
+@pytest.mark.essential
 @pytest.mark.parametrize("kind", RUNBOOKS)
 @pytest.mark.parametrize(
     ("older", "newer", "content", "reason"),
@@ -117,6 +117,7 @@ def test_the_encrypted_copy_of_a_backup_is_no_newer_backup(cluster, monkeypatch)
     assert connected(snapkit.RestoreCluster, cluster).choose_backup().status == "ok"
 
 
+@pytest.mark.essential
 def test_a_damaged_backup_is_skipped_and_the_confirmation_says_so(cluster):
     backups("nomad-2.snap", FRIDAY.read_bytes()[:3000])
     runbook = connected(snapkit.RestoreCluster, cluster)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 
@@ -106,6 +107,18 @@ def test_an_intact_directory_with_a_kms_is_not_rescued(tmp_path: Path) -> None:
     assert "`keyring` block" in repr(run.check_directory())
     run.check_others()
     assert run.rescue().text.startswith("No rescue is needed")
+
+
+def test_a_skipped_backup_turns_the_check_of_the_directory_into_a_warning(tmp_path: Path) -> None:
+    backups = tmp_path / "backups"
+    backups.mkdir()
+    disk = unpacked("1.11.3", tmp_path / "disk")
+    run_command("export", disk, backups / "1.snap", "--archive")
+    assert snapkit.ServerWillNotStart(data_dir=disk, backup=backups).check_directory().status == "ok"
+    (backups / "2.snap").touch()
+    os.utime(backups / "2.snap", (4_000_000_000, 4_000_000_000))
+    verdict = snapkit.ServerWillNotStart(data_dir=disk, backup=backups).check_directory()
+    assert (verdict.status, "2.snap` was skipped" in repr(verdict)) == ("warning", True)
 
 
 def test_a_backup_that_is_newer_than_the_disk_is_rescued_instead(tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 
 import snapkit
 from snapkit._internal.key_paths import shown_key_path
+from snapkit.restore.restore import Plan
 from tests.cli import run
 from tests.conftest import DATA
 
@@ -186,6 +187,9 @@ def test_a_secret_in_place_of_any_local_path_is_never_repeated(secret, folder):
         ran = run(*words)
         assert (ran.status, "planted" in ran.err, leaks(ran.out + ran.err, AGE)) == (2, False, False), words[0]
     assert [path.name for path in folder.iterdir()] == ["a.snap.age"]
+    with pytest.raises(snapkit.SnapshotError) as error:
+        Plan.load(secret)
+    assert ("planted" in str(error.value), leaks(str(error.value), AGE)) == (False, False)
 
 
 def test_a_url_without_credentials_stays_in_a_command(web):
@@ -201,6 +205,7 @@ def test_the_secret_of_a_token_is_never_repeated_and_never_clears_the_token(fold
         for words in (
             ("log", "audit.jsonl", "--token", secret),
             ("who", file, "--token", secret),
+            ("fleet", "history", file, "acl_tokens", secret),
             ("show", file, "acl_tokens", secret),
             ("case", "case.jsonl", file, "acl_tokens", secret),
             ("recover", file, f"acl_tokens/{secret}", "--to", "files"),

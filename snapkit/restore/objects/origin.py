@@ -6,30 +6,37 @@ wrong cluster from a rebuilt one. So servers and root keys decide.
 
 from __future__ import annotations
 
-from contextlib import suppress
-
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.time_units import unix_nanoseconds
 from snapkit.client.client import Client
-from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.cluster_errors import PermissionDeniedError
 from snapkit.client.served import is_served_snapshot
+from snapkit.errors import SnapshotError
 from snapkit.restore.objects.recovery_result import Origin
 from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
-from snapkit.restore.planning.preflight_inputs import live_server_ids
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import server_ids
 
 OTHER_SERVERS = "The backup was taken on other servers. That is expected if you have rebuilt or replaced them since."
+UNKNOWN = "It could not be checked whether the backup is from this cluster. Check the address and the backup."
 
 
 def origin_of(client: Client, snapshot: Snapshot) -> Origin:
-    """Return what to say about a backup from other servers. If the token can't read the servers, that is nothing."""
+    """Return what to say about a backup from other servers. If the token may not read the servers, that is nothing."""
     meta = snapshot.meta
-    live_servers, saved_servers = live_server_ids(client), server_ids(meta.servers)
-    if not live_servers or live_servers & saved_servers or is_served_snapshot(client):  # Its server has a random ID.
-        return Origin()
-    if not _ran_side_by_side(client, snapshot):
-        return Origin(note=OTHER_SERVERS if saved_servers else "")
+    saved_servers = server_ids(meta.servers)
+    origin = Origin()
+    try:
+        live_servers = server_ids(client.get("/v1/operator/raft/configuration", stale=True).value["Servers"])
+        if live_servers & saved_servers or is_served_snapshot(client):  # Its server has a random ID.
+            return origin
+        origin = Origin(note=OTHER_SERVERS if saved_servers else "")
+        if not _ran_side_by_side(client, snapshot):
+            return origin
+    except PermissionDeniedError:  # A team's token would get the same doubt about each of its own backups.
+        return origin
+    except (SnapshotError, AttributeError, KeyError, TypeError):
+        return Origin(note=UNKNOWN)
     cluster = f" ({meta.cluster_id[:CONFIRMATION_LENGTH]})" if meta.cluster_id else ""
     fact = f"The backup is from ANOTHER CLUSTER{cluster} than the one at {client.address}."
     return Origin(plain_line(f"{fact} Unless you mean to copy its objects there, check the address and the backup."))
@@ -42,9 +49,9 @@ def _ran_side_by_side(client: Client, snapshot: Snapshot) -> bool:
     """
     meta = snapshot.meta
     saved = {key[0] for table in ("root_keys", "root_key_meta") for key in snapshot.records(table)}
+    if not saved:
+        return False
     # A bare state.bin has no time, so a rebuilt cluster can count too.
     field, limit = ("CreateTime", unix_nanoseconds(meta.taken)) if meta.taken else ("CreateIndex", meta.index or 0)
-    with suppress(ClusterError, KeyError, TypeError):
-        created = {key["KeyID"]: key[field] for key in client.get("/v1/operator/keyring/keys", stale=True).value}
-        return bool(saved) and saved.isdisjoint(created) and any(each < limit for each in created.values())
-    return False
+    created = {key["KeyID"]: key[field] for key in client.get("/v1/operator/keyring/keys", stale=True).value}
+    return saved.isdisjoint(created) and any(each < limit for each in created.values())

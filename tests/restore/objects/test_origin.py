@@ -10,15 +10,16 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.client.cluster_errors import PermissionDeniedError
+from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.jupyter.recovery import StoredObject, recovery_form
-from snapkit.restore.objects.origin import origin_of
+from snapkit.restore.objects.origin import OTHER_SERVERS, UNKNOWN, origin_of
 from tests.cli import run
 from tests.conftest import path_of
 from tests.support.agents import bootstrap, installed, servers, wait_for_key
 
 DB = "variables/default/db"
 WARNING = "ANOTHER CLUSTER"
+FAILS = "fails"
 
 
 @pytest.mark.essential
@@ -32,6 +33,8 @@ WARNING = "ANOTHER CLUSTER"
         ("other", {"own": -1, "rotated": 1}, "note"),  # restored onto new servers, or a clone
         ("other", None, "note"),  # The token can't read the keys.
         (None, None, ""),  # It can't read the servers either.
+        ("other", FAILS, "unknown"),
+        (FAILS, FAILS, "unknown"),
     ],
 )
 def test_only_a_cluster_that_ran_beside_the_backup_is_another_one(server, keys, expected):
@@ -40,8 +43,10 @@ def test_only_a_cluster_that_ran_beside_the_backup_is_another_one(server, keys, 
         own = {"own": backup.meta.servers[0]["ID"]}, {"own": backup.keyring().index[0]}
 
         def get(path, **_):
-            if (server if "raft" in path else keys) is None:
+            if (answer := server if "raft" in path else keys) is None:
                 raise PermissionDeniedError("Permission denied")
+            if answer is FAILS:
+                raise ClusterError("The server does not respond.")
             if "raft" in path:
                 return SimpleNamespace(value={"Servers": [{"ID": own[0].get(server, server)}]})
             times = {own[1].get(key, key): backup.meta.created.value + after * 10**9 for key, after in keys.items()}
@@ -49,7 +54,9 @@ def test_only_a_cluster_that_ran_beside_the_backup_is_another_one(server, keys, 
 
         with mock.patch("snapkit.restore.objects.origin.is_served_snapshot", return_value=False):
             origin = origin_of(SimpleNamespace(get=get, address="http://live"), backup)
-    assert [name for name, text in origin._asdict().items() if text] == ([expected] if expected else [])
+    notes = {"note": OTHER_SERVERS, "unknown": UNKNOWN}
+    assert (WARNING in origin.warning, origin.note) == (expected == "warning", notes.get(expected, ""))
+    assert bool(origin.warning) == (expected == "warning")
 
 
 @contextmanager

@@ -142,6 +142,14 @@ def test_the_shell_for_the_commands_gets_the_tls_settings_but_no_password(run, m
     assert "ops:password" not in check
 
 
+@pytest.mark.parametrize(("baseline", "is_trusted"), [(THURSDAY, True), (path_of("who-did-it/monday"), False)])
+def test_the_prompt_trusts_no_baseline_of_another_cluster(cluster, baseline, is_trusted):
+    run = snapkit.LostToken(address=cluster.address, work="work", baseline=baseline)
+    run.regain_access()
+    (_, grants), _ = run._consequences(1)
+    assert ("which the baseline lacks" in grants.title) == is_trusted
+
+
 @pytest.mark.parametrize("has_baseline", [True, False])
 def test_a_token_is_called_new_only_in_comparison_with_a_baseline(cluster, has_baseline):
     new_secret(Client(cluster.address, token=cluster.token), "planted")
