@@ -13,6 +13,7 @@ from snapkit import Client
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
 from snapkit.jupyter.recovery import StoredObject, recovery_form
 from snapkit.restore.objects.origin import OTHER_SERVERS, UNKNOWN, origin_of
+from snapkit.restore.objects.recovery_result import Origin
 from tests.cli import run
 from tests.conftest import path_of
 from tests.support.agents import bootstrap, installed, servers, wait_for_key
@@ -57,6 +58,19 @@ def test_only_a_cluster_that_ran_beside_the_backup_is_another_one(server, keys, 
     notes = {"note": OTHER_SERVERS, "unknown": UNKNOWN}
     assert (WARNING in origin.warning, origin.note) == (expected == "warning", notes.get(expected, ""))
     assert bool(origin.warning) == (expected == "warning")
+
+
+@pytest.mark.essential
+def test_the_warning_reaches_the_prompt_and_nothing_is_called_a_revert(monkeypatch):
+    monkeypatch.setattr("snapkit.restore.recover.origin_of", lambda *_: Origin(f"It is from {WARNING}."))
+    arguments = "recover", path_of("v2.0.5/monday"), "jobs/shop/web", "--overwrite"
+    with snapkit.serve(path_of("v2.0.5/friday")) as served:
+        monkeypatch.setenv("NOMAD_ADDR", served.address)
+        monkeypatch.setenv("NOMAD_TOKEN", served.token)
+        with mock.patch("snapkit.cli.recover.prompt", return_value="no") as prompt:
+            ran = run(*arguments, is_terminal=True)
+    assert (WARNING in ran.err, WARNING in prompt.call_args.args[0], "will be replaced" in ran.out) == (True,) * 3
+    assert ("revert" in ran.out, "after the snapshot" in ran.out) == (False, False)
 
 
 @contextmanager
