@@ -40,9 +40,9 @@ def test_servers_that_can_elect_no_leader_get_no_peers_json(tmp_path, servers):
 @pytest.mark.parametrize(
     ("change", "addresses"),
     [
-        ({"node_id": ""}, {"two": "x:1"}),
+        ({"node_id": ""}, {"two": "10.0.0.1:1"}),
         ({"starts": "no"}, {}),
-        ({"cluster_id": "other"}, {"one": "x:1", "two": "x:2"}),
+        ({"cluster_id": "other"}, {"one": "10.0.0.1:1", "two": "10.0.0.1:2"}),
         ({}, {"typo": "x:1"}),
         ({"index": 10, "peers": (*PEERS, RaftPeer("x:1", "x:1"))}, {}),
         ({}, {"two": "no port"}),
@@ -57,6 +57,31 @@ def test_a_directory_that_cannot_be_a_peer_is_refused(change, addresses):
     assert remaining_peers([one, Report("two", (), server=second)], {}) == ({p.id: p.address for p in PEERS}, [])
     with pytest.raises(SnapshotError):
         remaining_peers([one, Report("two", (), server=replace(second, **change))], addresses)
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("given", "written"),
+    [
+        ("10.0.0.5:4647", "10.0.0.5:4647"),
+        ("10.0.0.5:04647", "10.0.0.5:4647"),
+        ("[FD00:0:0:0:0:0:0:0005]:4647", "[fd00::5]:4647"),
+        ("[::ffff:10.0.0.5]:4647", "10.0.0.5:4647"),
+        *((address, None) for address in ("alder.example:4647", "localhost:4647", "1234:4647", "10.0.0.256:4647")),
+        *((address, None) for address in ("fd00::5:4647", "fd00::5", "[10.0.0.5]:4647", "[fe80::5%eth0]:4647")),
+        *((address, None) for address in ("0.0.0.0:4647", "[::]:4647", "10.0.0.5:0", "10.0.0.5:65536", "")),
+    ],
+)
+def test_a_peer_has_its_address_as_nomad_spells_it(given, written):
+    """With any other spelling, the new leader removes the peer, even itself."""
+    status = ServerStatus("yes", index=9, term=2, node_id="a", cluster_id="c", peers=PEERS)
+    in_configuration = replace(status, peers=(RaftPeer("a", given),))
+    for server, addresses in ((status, {"one": given}), (in_configuration, {})):
+        if written:
+            assert remaining_peers([Report("one", (), server=server)], addresses)[0] == {"a": written}
+        else:
+            with pytest.raises(SnapshotError, match="no valid RPC address"):
+                remaining_peers([Report("one", (), server=server)], addresses)
 
 
 def test_a_new_server_directory_has_the_state_and_private_keys_and_replaces_none(tmp_path):
