@@ -150,15 +150,20 @@ def test_a_duckdb_export_without_room_keeps_the_old_file(monkeypatch):
 
 
 @pytest.mark.usefixtures("friday")
-def test_a_partial_write_to_unbuffered_standard_output_is_no_backup():
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [(("save", "-"), b"there is no backup"), (("show", MONDAY, "jobs", "shop", "web", "--json"), b"File too large")],
+    ids=["backup", "text"],
+)
+def test_a_partial_write_to_unbuffered_standard_output_is_a_failure(arguments, message):
     Path("out").write_bytes(bytes(999_000))
     with Path("out").open("ab") as out:
         options = {
             "env": environment(PYTHONUNBUFFERED=1, PYTHONDONTWRITEBYTECODE=1),
             "preexec_fn": file_size_limit(1_000_000),
         }
-        done = subprocess.run(command("save", "-"), stdout=out, stderr=subprocess.PIPE, check=False, **options)
-    assert (done.returncode, b"there is no backup" in done.stderr) == (2, True)
+        done = subprocess.run(command(*arguments), stdout=out, stderr=subprocess.PIPE, check=False, **options)
+    assert (done.returncode, message in done.stderr) == (2, True), done.stderr
 
 
 def test_a_lab_that_ran_out_of_room_is_completed_by_the_next_run():

@@ -65,15 +65,48 @@ def test_the_plan_of_a_restore_stays(client: Client) -> None:
         assert all(f"goes away variables default/{path}" in text for path in MANY)
 
 
-def test_the_summary_of_an_interrupted_rollback_names_its_losses(client: Client) -> None:
+def interrupted_rollback(client: Client) -> snapkit.UndoRestore:
+    """Return a second run after a rollback that has deleted `later`, and was interrupted after its upload."""
     journal = restored(client).journal
     client.put("/v1/var/later", {"Items": {"key": "value"}})
     first, second = (snapkit.UndoRestore(**given(client)) for _ in range(2))
     first.connect(), first.plan(), first.roll_back()
     journal.write_bytes(b"".join(journal.read_bytes().splitlines(keepends=True)[:-1]))
     assert state_of(read(journal)) == "rolling back"
+    return second
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("written_since", [(), ("after",)])
+def test_the_summary_of_an_interrupted_rollback_names_its_losses(client: Client, written_since) -> None:
+    second = interrupted_rollback(client)
+    for path in written_since:
+        client.put(f"/v1/var/{path}", {"Items": {"key": "value"}})
     second.connect(), second.plan()
     assert "The rollback deleted variables default/later." in second.roll_back().outcome
+    assert all(client.find(f"/v1/var/{path}") for path in written_since)
+
+
+def test_the_losses_of_an_interrupted_rollback_are_unknown_without_its_saved_state(client: Client) -> None:
+    second = interrupted_rollback(client)
+    client.put("/v1/var/after", {"Items": {"key": "value"}})
+    [saved] = Path("work").glob("*rolled-back.snap")
+    saved.unlink()
+    second.connect(), second.plan()
+    outcome = second.roll_back().outcome
+    assert (saved.name in outcome, "default/after" in outcome) == (True, False)
+
+
+def test_the_task_for_a_new_token_stays(client: Client) -> None:
+    token = client.put("/v1/acl/token", {"Name": "nightly", "Type": "client", "Policies": ["deploy"]}).value
+    client.save("new.snap")
+    client.delete(f"/v1/acl/token/{token['AccessorID']}")
+    name = f"acl_tokens/{token['AccessorID']}"
+    for times in (2, 1):  # Each cell runs twice, and then all cells run again.
+        run = run_cells("recover-objects", times=times, **given(client), backup="new.snap", objects=[name])
+        assert [task for task in run.finish().todo if "1 token" in task]
+    assert f"so they are skipped: {name}" in repr(run.verdicts["Plan"])
+    assert [each["Name"] for each in client.get("/v1/acl/tokens").value].count("nightly") == 1
 
 
 def test_the_changes_of_a_rollback_stay(client: Client) -> None:

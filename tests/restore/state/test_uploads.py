@@ -121,8 +121,9 @@ def test_allow_changes_does_not_allow_another_cluster(small):
     with pytest.raises(PlanChangedError, match="another cluster"):
         small.resume(allow_changes=True)
     small.record("upload", "begun")
-    with pytest.raises(PlanChangedError):
+    with pytest.raises(PlanChangedError, match="another cluster") as refusal:
         small.resume(allow_changes=True)
+    assert "allow" not in refusal.value.advice
     assert small.policies == {"foreign"}
 
 
