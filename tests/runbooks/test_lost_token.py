@@ -12,6 +12,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
+from snapkit.runbooks.bootstrap_reset import REMOVE_RESET_FILE
 from snapkit.runbooks.leak_step import _find_token
 from snapkit.runbooks.tokens import has_management_rights
 from snapkit.runbooks.verdict import Code, StepFailedError, Table
@@ -73,24 +74,26 @@ def test_access_returns_and_the_cluster_stays_closed(release: str, tmp_path: Pat
         with pytest.raises(StepFailedError) as failure:
             run_cells("lost-token", **given, work="reset")
         ask, reset = (each.text for each in failure.value.verdict.details if isinstance(each, Code))
-        write, repeat, remove = reset.split(" &&\n")
         index = re.search(r"reset index: (\d+)", shell(ask, tmp_path, nomad, check=False))[1]
-        shell(write, tmp_path, nomad, INDEX=index, DATA_DIR=server.data)
+        reset_file = server.data / "server" / "acl-bootstrap-reset"
+        reset_file.write_text(index)
         monkeypatch.setenv("NOMAD_TOKEN", own)
         with pytest.raises(StepFailedError, match="Anybody can create"):
             run_cells("lost-token", **given, work="reset")
-        monkeypatch.setenv("NOMAD_TOKEN", re.search(r"Secret ID += (\S+)", shell(repeat, tmp_path, nomad))[1])
-        assert remove in repr(run_cells("lost-token", **given, work="reset", leaked=False).finish())
-        shell(remove, tmp_path, nomad, DATA_DIR=server.data)
+        monkeypatch.setenv("NOMAD_TOKEN", re.search(r"Secret ID += (\S+)", shell(ask, tmp_path, nomad))[1])
+        assert REMOVE_RESET_FILE in repr(run_cells("lost-token", **given, work="reset", leaked=False).finish())
+        shell(REMOVE_RESET_FILE, tmp_path, nomad, DATA_DIR=server.data)
         assert run_cells("lost-token", **given, work="reset", leaked=False).finish().status == "ok"
         admin.restore(backup)
         assert_bootstrap_is_refused(server.address)
 
-        # The same with the commands in the notebook.
+        # The printed block, and the one in the notebook, remove the file, also when a second paste fails.
         variables = {"ADDRESS": server.address, "DATA_DIR": server.data, "INDEX": index}
-        output = shell(plain_commands("lost-token")["Regain access"][1], tmp_path, nomad, **variables)
-        admin.with_token(re.search(r"Secret ID += (\S+)", output)[1]).restore(backup)
-        assert_bootstrap_is_refused(server.address)
+        for block in (reset, plain_commands("lost-token")["Regain access"][1]):
+            output = shell(block, tmp_path, nomad, **variables)
+            assert "reset index" in shell(block, tmp_path, nomad, check=False, **variables)
+            admin.with_token(re.search(r"Secret ID += (\S+)", output)[1]).restore(backup)
+            assert_bootstrap_is_refused(server.address)
 
 
 def assert_bootstrap_is_refused(address: str) -> None:

@@ -102,6 +102,23 @@ def test_a_server_that_responds_without_a_leader_prevents_the_rescue(tmp_path: P
     assert run.check_others().status == "warning"
 
 
+@pytest.mark.essential
+@pytest.mark.parametrize(("is_same_server", "has_token"), [(True, True), (True, False), (False, True)])
+def test_a_copy_of_a_repaired_server_is_not_rescued_in_silence(is_same_server, has_token, tmp_path, monkeypatch):
+    disk = damaged_disk("1.11.3", "freelist", tmp_path / "disk")
+    with snapkit.serve(path_of("v2.0.5/friday")) as running:
+        monkeypatch.setenv("NOMAD_TOKEN", running.token if has_token else "")
+        run = snapkit.ServerWillNotStart(data_dir=disk, address=running.address)
+        run.check_directory()
+        member = {"Tags": {"id": run.status.node_id if is_same_server else "new"}}
+        monkeypatch.setattr(Client, "members", lambda _: [member])
+        verdict = run.check_others()
+        if is_same_server and has_token:
+            assert run.rescue().text == "No rescue is needed, because this server is running again."
+        else:
+            assert (verdict.status, "undo every later write" in repr(verdict)) == ("warning", True)
+
+
 def test_an_intact_directory_with_a_kms_is_not_rescued(tmp_path: Path) -> None:
     run = snapkit.ServerWillNotStart(data_dir=unpacked("1.11.3-transit", tmp_path / "disk"))
     assert "`keyring` block" in repr(run.check_directory())
@@ -154,7 +171,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         first = papermill(NAME, tmp_path, environment, **parameters, confirm=cluster_id(disk), timeout=0)
         assert "of the log's database is damaged" in first.text
         assert "unknown whether there is a leader" in first.text, first.text
-        paste(re.search(r"mv -T .*\n.*\n.*chown .*", first.text)[0], check=True)
+        paste(re.search(r"(?s)ls .*?chown [^\n]*", first.text)[0], check=True)
         server.start()
         second = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
         assert second.status == 0, second.text
@@ -163,6 +180,9 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         client = Client(server.address, token=token)
         assert len(client.get("/v1/jobs").value) == jobs
         assert client.get("/v1/var/app/db").value["Items"] == {"password": variable}
+        parameters |= {"data_dir": damaged_disk(release, damage, tmp_path / "copy"), "confirm": cluster_id(disk)}
+        on_a_copy = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
+        assert (on_a_copy.status, "Now install it" in on_a_copy.text) == (0, False), on_a_copy.text
     assert token not in first.file + second.file
     assert files_of(disk / "server.damaged" / "raft") == before
 

@@ -159,13 +159,14 @@ def test_the_check_is_repeated_once_the_clients_have_changed(silent, probes, is_
 
 @pytest.mark.essential
 @pytest.mark.skipif(sys.platform != "linux", reason="the commands are for a server, which runs Linux")
-@pytest.mark.parametrize(("has_directory", "calls"), [(True, ["stop", "start"]), (False, ["stop"])])
+@pytest.mark.parametrize(("has_directory", "calls"), [(True, ["stop", "start"]), (False, [])])
 def test_one_paste_starts_an_empty_server_and_ends_at_its_first_failure(tmp_path, has_directory, calls):
     if has_directory:
         (tmp_path / "server/raft").mkdir(parents=True)
     instructions = START_EMPTY_SERVER.instructions()
     (command,) = (each.command for each in instructions if each.command)
     assert str(instructions).index("enabled = false") < str(instructions).index("systemctl stop")
+    (tmp_path / "calls").touch()
     paste(f"DATA_DIR=.; systemctl() {{ echo $1 >>calls; }}\n{command}", cwd=tmp_path)
     assert (tmp_path / "calls").read_text().split() == calls
     assert (tmp_path / "server.damaged/raft").exists() == has_directory
