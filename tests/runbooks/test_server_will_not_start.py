@@ -171,7 +171,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         first = papermill(NAME, tmp_path, environment, **parameters, confirm=cluster_id(disk), timeout=0)
         assert "of the log's database is damaged" in first.text
         assert "unknown whether there is a leader" in first.text, first.text
-        paste(re.search(r"(?s)ls .*?chown [^\n]*", first.text)[0], check=True)
+        paste(re.search(r"(?ms)^ +ls .*?chown [^\n]*", first.text)[0], check=True)
         server.start()
         second = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
         assert second.status == 0, second.text
