@@ -67,7 +67,8 @@ def _why_is_it_down(exercise: Any) -> Iterator[Solution]:
     [policy] = _changed_keys(monday, friday, "acl_policies")
     drained = friday.nodes.query("SchedulingEligibility == 'ineligible'")
     nodes = [record_name("nodes", [node_id], label) for node_id, label in drained["Name"].items()]
-    yield Solution("d", [record_name("acl_policies", policy)], {"trigger": nodes})
+    variable = record_name("variables", ["default", "shared/db"])
+    yield Solution("d", [record_name("acl_policies", policy)], {"trigger": nodes, "variable": [variable]})
     # e: On which node was the trigger?
     yield Solution("e", nodes)
     # f: Which is the newest backup with the working version of that object?

@@ -23,7 +23,9 @@ _ON_A_REAL_MACHINE = re.compile(
     r"systemctl|systemd|journalctl|\b(ssh|sudo|kill|chown|mv) |/(opt|etc)/nomad"
     r"|\$\{?DATA_DIR|procedures\.md|\(464[67]\)"
 )
-_WITHOUT_ADDRESS = re.compile(r"(?<![\w/.-])(nomad (?!operator (snapshot inspect|raft info))|snapkit restore -)[a-z-]")
+_WITHOUT_ADDRESS = re.compile(
+    r"(?<![\w/.-])(nomad (?!operator (snapshot inspect|raft info))[a-z-]|snapkit (restore|recover|diff) [-/'A-Z])"
+)
 
 
 def assert_fits_the_practice_cluster(text):

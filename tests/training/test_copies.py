@@ -18,7 +18,7 @@ from snapkit.checks.registry import CHECKS
 from snapkit.restore import messages
 from snapkit.restore.clients.operator_steps import drain_caveat, restart_step
 from snapkit.runbooks.bootstrap_reset import reset_instructions
-from snapkit.runbooks.verdict import StepFailedError, numbered
+from snapkit.runbooks.verdict import StepFailedError, Table, numbered
 from snapkit.training.game_day.copies import CHOICES, passages, write_copies
 from snapkit.training.game_day.instructions import Round
 from tests.runbooks.running import RUNBOOKS
@@ -118,6 +118,21 @@ def test_each_procedure_and_each_reference_to_one_fits_the_practice_cluster(copi
     assert_fits_the_practice_cluster(text)
     methods = {re.split(r"\W", call)[1] for call in CALL.findall(text)}
     assert methods == {"restart_clients", "start_new_servers", "install_peers", "replace_data_directory"}
+
+
+@pytest.mark.parametrize(
+    "command", ["recover /tmp/a.snap jobs/a/b", "recover '/a b/c.snap' jobs/a/b", "restore /a.snap"]
+)
+def test_a_printed_command_has_the_address_of_the_practice_cluster(copies, given, command):
+    run = start(copies["lost-token"])["run"]
+    shown = run.run_step("Undo", lambda: run.ok("Undo it.", Table("Changes", ("Undo",), [(f"`snapkit {command}`",)])))
+    assert f"NOMAD_ADDR={given['address']} NOMAD_REGION= NOMAD_NAMESPACE= snapkit {command}" in repr(shown)
+
+
+def test_a_copy_does_not_advise_the_parameter_that_it_refuses(copies):
+    run = start(copies["restore-cluster"])["run"]
+    advice = "To restore it once more, set `work` to a new directory, and run all cells again."
+    assert "`work`" not in run.run_step("Plan", lambda: advice).text
 
 
 def test_a_real_run_in_the_same_kernel_keeps_its_text(copies, given):

@@ -94,6 +94,7 @@ def test_a_tempting_answer_gets_its_own_reply(copy):
         for key, letter, answer, mistake in [
             ("why-is-it-down", "a", "checkout search storefront catalog", "stopped"),
             ("why-is-it-down", "d", "worker-1", "trigger"),
+            ("why-is-it-down", "d", "shared/db", "variable"),
             ("why-is-it-down", "f", "wednesday", "changed"),
             ("the-intruder", "e", "svc-backup", "deleted"),
             ("the-intruder", "e", ["Bootstrap Token", "break glass"], "management"),

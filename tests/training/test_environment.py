@@ -2,6 +2,7 @@
 
 import builtins
 import os
+from contextlib import closing
 from unittest import mock
 
 import nbformat
@@ -15,6 +16,7 @@ from snapkit.runbooks.verdict import Code
 from snapkit.training.environment import NO_CLUSTER
 from snapkit.training.game_day.instructions import Round
 from tests.cli import run
+from tests.support.agents import RELEASES, installed, until
 from tests.support.shells import paste
 
 NAMES = ("NOMAD_TOKEN", "NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_HTTP_AUTH", "SNAPKIT_TOKEN_AFTER")
@@ -79,6 +81,21 @@ def test_a_script_keeps_its_environment_and_a_terminal_gets_a_new_one(capsys):
     exercise.stop()
     assert settings() == REAL
     assert "production" not in paste(f"{capsys.readouterr().out}printenv {' '.join(REAL)}", env=os.environ).stdout
+
+
+@pytest.mark.nomad
+def test_the_kernel_gets_the_token_of_the_restored_cluster(in_cell):
+    cluster = PracticeCluster(installed(RELEASES[0]), servers=1, clients=1)
+    with closing(cluster):
+        cluster.start()
+        token = cluster.token
+        cluster.cause("total-loss")
+        cluster.start_new_servers()
+        assert os.environ["NOMAD_TOKEN"] != token
+        Client.from_env().restore(cluster.backups / "last-night.snap")
+        until(lambda: cluster.token == token)
+        cluster.restart_clients()
+        assert os.environ["NOMAD_TOKEN"] == token
 
 
 def test_the_game_day_leaves_the_cluster_but_a_with_block_does_not(in_cell, tmp_path):

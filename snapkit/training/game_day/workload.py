@@ -22,6 +22,7 @@ SHOP = "shop"
 GREETING_PATH = "nomad/jobs"  # Each job of a namespace may read this variable without a policy.
 GREETING = "The shop is open."
 ORDERS_PATH = "orders/today"
+LATEST_ORDER_PATH = "orders/latest"
 DAY_WRITES = 500  # Clients ignore restored servers until these have made up for the lost writes.
 NAMESPACES = {"web": SHOP, "report": SHOP, "logs": "default", "promo": "default"}
 WEB_COUNT = 2
@@ -90,7 +91,7 @@ class PracticeJobs:
         """Make the many small writes of a day."""
 
         def count(order: int) -> None:
-            client.put("/v1/var/orders/latest", {"Items": {"order": str(order)}})
+            client.put(f"/v1/var/{LATEST_ORDER_PATH}", {"Items": {"order": str(order)}})
 
         with ThreadPoolExecutor(8) as pool:
             list(pool.map(count, range(DAY_WRITES)))
