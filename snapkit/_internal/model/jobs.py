@@ -260,6 +260,7 @@ class GroupSummary(msgspec.Struct, gc=False):
 
     Failed: int = 0
     Lost: int = 0
+    Complete: int = 0
 
 
 class ChildrenSummary(msgspec.Struct, gc=False):

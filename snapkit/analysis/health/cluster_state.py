@@ -144,6 +144,16 @@ class ClusterState:
         }
 
     @cached_property
+    def jobs_with_ended_allocs(self) -> set[JobKey]:
+        """The jobs that had allocations which have ended, and may no longer exist."""
+        jobs = set()
+        for job in read(self.snapshot, "job_summaries", JobSummary):
+            groups = filter(None, (job.Summary or {}).values())
+            if any(group.Complete or group.Failed or group.Lost for group in groups):
+                jobs.add((job.Namespace, job.JobID))
+        return jobs
+
+    @cached_property
     def ended_runs(self) -> dict[JobKey, int]:
         """For each parent job, the number of its runs that have ended, which may no longer exist."""
         summaries = read(self.snapshot, "job_summaries", JobSummary)

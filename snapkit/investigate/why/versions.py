@@ -69,6 +69,7 @@ class VersionComparison:
         """The Raft index of the first version that is known to have failed. Later ones only inherit the fault."""
         outage = self._outage
         has_always_failed = len(outage.observations) > 1 and outage.observations[0].works is False
+        has_always_failed |= outage.is_unplaced_system_job
         if not outage.has_worked and (has_always_failed or outage.spec.Type == "service"):
             return 0  # Nomad retains the last version of a service that passed a deployment
         first = self._failure.version or 2**64
