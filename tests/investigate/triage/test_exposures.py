@@ -203,3 +203,46 @@ def test_a_change_that_was_made_again_is_not_undone():
 def test_a_taken_service_is_named_with_its_job():
     finding = by_place(service("db", "postgres"), service("web", "postgres"))["jobs/default/web"]
     assert finding.difference.endswith(": postgres of job default/db")
+
+
+# -- a flagged job that can read an exposed token
+
+ADMIN = variable("ops/admin", token=secret_of("tool"))
+READS_OPS = 'namespace "default" { variables { path "ops/*" { capabilities = ["read"] } } }'
+TAMPERED = job(sh=DOWNLOAD)
+
+
+def grant(job_id="web", rules=READS_OPS, **workload):
+    return put("acl_policies", Name="reader", Rules=rules, JobACL={"Namespace": "default", "JobID": job_id} | workload)
+
+
+READERS = {
+    "the job": ([grant(), ADMIN], [TAMPERED], True),
+    "its group": ([grant(Group="g"), ADMIN], [TAMPERED], True),
+    "its task": ([grant(Group="g", Task="app"), ADMIN], [TAMPERED], True),
+    "its own variable": ([variable("nomad/jobs/web", token=secret_of("tool"))], [TAMPERED], True),
+    "the variable of all jobs": ([variable("nomad/jobs", token=secret_of("tool"))], [TAMPERED], True),
+    "a token in another job": (
+        [grant(rules='namespace "default" { policy = "read" }'), env("other", TOKEN=secret_of("tool"))],
+        [TAMPERED],
+        True,
+    ),
+    "reverted afterwards": ([grant(), ADMIN], [TAMPERED, job()], True),
+    "stored afterwards": ([grant()], [TAMPERED, ADMIN], True),
+    "stored after the revert": ([grant()], [TAMPERED, job(), ADMIN], False),
+    "deleted before": ([grant(), ADMIN], [gone(ADMIN), TAMPERED], False),
+    "replaced before": ([grant(), ADMIN], [variable("ops/admin", token="none"), TAMPERED], False),
+    "access lost before": ([grant(), ADMIN], [gone(grant()), TAMPERED], False),
+    "another job": ([grant("base"), ADMIN], [TAMPERED], False),
+    "another namespace": ([grant(Namespace="shop"), ADMIN], [TAMPERED], False),
+    "a group that it lacks": ([grant(Group="other"), ADMIN], [TAMPERED], False),
+    "a job named like its group": ([job("web/g"), grant("web/g"), ADMIN], [TAMPERED], False),
+    "only a note": ([grant(), ADMIN], [env(MODE="other")], False),
+}
+
+
+@pytest.mark.parametrize(("first", "later", "is_linked"), READERS.values(), ids=READERS)
+def test_a_changed_job_refers_to_an_exposure_only_if_it_can_read_the_token(first, later, is_linked):
+    found = by_place([TOOL, job(), *first], *later)
+    [exposure] = [number for number, finding in enumerate(found.values(), 1) if finding.is_exposure]
+    assert [link.number for link in found["jobs/default/web"].links] == ([exposure] if is_linked else [])
