@@ -65,6 +65,21 @@ def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
     return list(jobs.values())
 
 
+def jobs_to_review(incident: Incident) -> dict[str, str]:
+    """Return the name of each job of a finding to review by its place, except those that came and went.
+
+    An outcome is about one change. A job can have another one, so those with an undone change only come last.
+    """
+    last_jobs = incident.snapshots[-1].records("jobs")
+    names = {}
+    for finding in sorted(incident.to_review.values(), key=lambda finding: finding.outcome == "undone"):
+        for action in finding.actions:
+            is_gone = finding.outcome == "undone" and action.key not in last_jobs
+            if action.table == "jobs" and action.key and not is_gone and not finding.is_history:
+                names[key_text((action.table, *action.key))] = short_job_name(key_text(action.key))
+    return names
+
+
 def _may_be_reverted(action: Action, incident: Incident) -> bool:
     """Whether the Raft log has a restore after a write to a job, and no snapshot shows that the write has survived."""
     if incident.log is None or not incident.log._is_restored_after(action.latest_index):

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import NamedTuple
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+import snapkit
+from snapkit._internal.raftlog.entries import COMMAND, NOOP, Entries, Entry
+from snapkit._internal.raftlog.requests import REQUESTS
+from snapkit._internal.schema.codec import pack
 from snapkit._internal.schema.types import BY_TABLE
+from snapkit.analysis.log import Log
 from tests.support import forge, samples
 
 DATA_KEY, WRAPPING_KEY, NONCE = bytes(range(32)), bytes(range(50, 82)), bytes(12)
@@ -118,8 +124,8 @@ def _root_key():
     return put("root_keys", KeyID="key", State="active", WrappedKeys=[wrapped | {"WrappedDataEncryptionKey": blob}])
 
 
-def snapshots(*steps):
-    """Return an archive after each step, which is a write or a list of them.
+def snapshots(*steps, written=None):
+    """Return an archive after each step, which is a write or a list of them. `written` gets each record by its index.
 
     The cluster starts with the unused management token `root`, and the client token `ci`, which registered a job.
     """
@@ -129,7 +135,9 @@ def snapshots(*steps):
         for write in [*([] if archives else start), *(step if isinstance(step, list) else [step])]:
             index += 1
             if write.table:
-                _apply(state, write, index)
+                record = _apply(state, write, index)
+                if written is not None:
+                    written[index] = write._replace(record=record)
             else:
                 state = dict(states[write.record])
         states.append(dict(state))
@@ -147,7 +155,7 @@ def _apply(state, write, index):
         del state[place]
         for version in [each for each in state if each[:3] == ("job_versions", *place[1:])]:
             del state[version]
-        return
+        return record
     old, time = state.get(place, {}), (samples.SECONDS + index) * 10**9
     record |= {"CreateIndex": old.get("CreateIndex", index), "ModifyIndex": index}
     if write.table == "variables":
@@ -160,3 +168,23 @@ def _apply(state, write, index):
         record |= version | {"SubmitTime": time}
         state["job_versions", *place[1:], record["Version"]] = record
     state[place] = record
+    return record
+
+
+def with_log(*steps):
+    """Return the opened snapshots of `snapshots()`, and a Raft log with the writes to jobs after the first one."""
+    written = {}
+    series = list(map(snapkit.open, snapshots(*steps, written=written)))
+    entries = []
+    for index in range(series[0].meta.index, series[-1].meta.index + 1):
+        write = written.get(index)
+        if write is None or write.table != "jobs":
+            entries.append(Entry(index, 2, NOOP, b"", None))
+            continue
+        name, body = "JobRegister", {"Job": write.record}
+        if write.deletes or write.record["Stop"]:
+            name, body = "JobDeregister", {"JobID": write.record["ID"], "Purge": write.deletes}
+        body |= {"Namespace": "default", "AuthToken": secret_of(write.record["NomadTokenID"])}
+        [request] = [each for each in REQUESTS if each.name == name]
+        entries.append(Entry(index, 2, COMMAND, bytes([request.byte]) + pack(body), None))
+    return series, Log(Entries(Path("raft.db"), tuple(entries)), series)
