@@ -122,7 +122,7 @@ def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockO
         title = f"Account for {counted(len(differences), 'difference')} from the first snapshot"
         text = "These objects give access or run code, so they could leak new secrets. Ordinary releases are included."
         steps.append(ChecklistItem(title, text, objects=_limited(differences, limit)))
-    if others := list(dict.fromkeys(other_ways_in(incident, lock_out))):  # Repeated logins share a line.
+    if others := list(dict.fromkeys(other_ways_in(incident, lock_out))):
         text = "These objects are new, changed or flagged, or they give access without a token."
         steps.append(ChecklistItem("Review the other ways in", text, objects=_limited(others, limit)))
     is_cut = limit is not None and len(lock_out.rotation.rows) > limit
