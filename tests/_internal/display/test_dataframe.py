@@ -144,6 +144,34 @@ def test_a_sheet_of_joined_totals_has_no_formula(tmp_path):
     assert list(openpyxl.load_workbook(tmp_path / "out.xlsx").active.values)[1] == ("'=1+1", 1, 1)
 
 
+@pytest.mark.parametrize(
+    ("count", "expected"),
+    [
+        (lambda jobs: jobs["Name"].value_counts(), [("Name", "count"), ("'=1+1", 1)]),
+        (lambda jobs: jobs[["Name"]].value_counts(), [("Name", "count"), ("'=1+1", 1)]),
+        (lambda jobs: jobs.groupby("Name").size(), [("Name", "0"), ("'=1+1", 1)]),
+        (lambda jobs: jobs.groupby(["Type", "Name"]).size(), [("Type", "Name", "0"), ("batch", "'=1+1", 1)]),
+        (lambda jobs: pd.crosstab(jobs["Name"], jobs["Name"]), [("Name", "'=1+1"), ("'=1+1", 1)]),
+        (
+            lambda jobs: pd.crosstab(jobs["Type"], jobs["Name"], jobs["Name"], aggfunc="first"),
+            [("Type", "'=1+1"), ("batch", "'=1+1")],
+        ),
+    ],
+    ids=["value_counts", "value_counts of a frame", "size", "size by two", "crosstab", "values of a crosstab"],
+)
+def test_a_result_of_pandas_has_no_formula_only_after_plain(tmp_path, count, expected):
+    openpyxl = pytest.importorskip("openpyxl")
+    job = {"Namespace": "shop", "ID": "=1+1", "Name": "=1+1", "Type": "batch"}
+    with snapkit.open(samples.archive({"jobs": [job]})) as snapshot:
+        result = count(snapshot.jobs)
+    result.to_excel(tmp_path / "own.xlsx")
+    snapkit.plain(result).to_excel(tmp_path / "plain.xlsx")
+    own, plain = (openpyxl.load_workbook(tmp_path / name).active for name in ("own.xlsx", "plain.xlsx"))
+    assert any(cell.data_type == "f" for row in own for cell in row)
+    assert not any(cell.data_type == "f" for row in plain for cell in row)
+    assert [row[1:] for row in plain.values] == expected
+
+
 def test_no_top_level_name_is_that_of_a_module():
     modules = {path.stem for path in (DATA.parent / "snapkit").iterdir()} - {"__version__"}
     assert not modules & set(snapkit.__all__)
