@@ -41,6 +41,11 @@ def test_findings_from_the_log_do_not_displace_a_job(hidden):
         assert "check job" not in text
 
 
+def test_an_exposed_token_is_still_replaced_if_the_log_shows_its_use():
+    for text in advice([*EXPOSED, job()], short_lived("miner", "tool", sh=MINER)):
+        assert text.count('Replace the exposed token "tool".') == 1
+
+
 def test_jobs_from_the_log_do_not_push_a_job_off_its_list():
     names = "blog", "mail", "web"
     _, text = advice([job(name) for name in names], [job(name, config=PRIVILEGED) for name in names])
