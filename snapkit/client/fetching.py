@@ -49,7 +49,7 @@ def fetch(
 
 def require_local(destination: str) -> None:
     """Refuse an address. After the word "fetch", it looks like the source, but it would receive every token."""
-    if re.fullmatch(rf"[\w.-]+:4646({SNAPSHOT})?/?", destination):
+    if re.fullmatch(rf"([\w.-]+|\[[\w:.%-]+\]):4646({SNAPSHOT})?/?", destination):
         destination = f"http://{destination}"
     if "://" not in destination:
         return
