@@ -6,6 +6,7 @@ import re
 
 from snapkit._internal.prefixes import common_prefix
 from snapkit.analysis.actions import resembles
+from snapkit.analysis.indicators.scripts import take_ipv6
 
 #: A number, a flag or a level: values that users experiment with.
 _TUNING = re.compile(r"[+-]?[\d.]+ ?[a-zA-Z%]{0,3}|[a-zA-Z]{0,12}")
@@ -50,13 +51,17 @@ def is_other_account(name: str, was: str, now: str) -> bool:
 
 def is_lookalike(was: str, now: str) -> bool:
     """Whether a new value is easily mistaken for the old one. A new short number, as in `cache2`, is ordinary."""
-    short_number = r"(?<!\d)\d{1,5}(?!\d)"
     return (
         "\n" not in now
         and bool(resembles(was, now))
-        and re.sub(short_number, "#", was) != re.sub(short_number, "#", now)
+        and _without_short_numbers(was) != _without_short_numbers(now)
         and not _has_other_word(was, now)
     )
+
+
+def _without_short_numbers(value: str) -> str:
+    _, rest = take_ipv6(value)  # the groups of an address are numbers too, although they have letters
+    return re.sub(r"(?<!\d)\d{1,5}(?!\d)", "#", rest)
 
 
 def _has_other_word(was: str, now: str) -> bool:

@@ -13,7 +13,9 @@ from tests.investigate.triage.builders import job, node, snapshots, token
 LONG = 300_000
 
 
-@pytest.mark.parametrize("text", ["a", "curl|", "nc ", "socat ", "a=0 ", "../", "stratum.", "openssl enc "])
+@pytest.mark.parametrize(
+    "text", ["a", "curl|", "nc ", "socat ", "a=0 ", "../", "stratum.", "openssl enc ", ":", "2001:", "fd00::"]
+)
 def test_long_texts_take_no_time(text: str) -> None:
     task = {"Driver": "docker", "Config": {"image": "@" * LONG + "\nx", "args": [text * (LONG // len(text))]}}
     assert "driver" in [each.id for each in content_indicators({"TaskGroups": [{"Tasks": [task]}]})]
