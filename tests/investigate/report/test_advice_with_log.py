@@ -4,7 +4,7 @@ import pytest
 
 from snapkit.investigate.report.advice_line import what_to_do
 from snapkit.investigate.report.facts import gather_facts
-from tests.investigate.triage.builders import MINER, gone, job, secret_of, token, variable, with_log
+from tests.investigate.triage.builders import MINER, gone, job, policy, secret_of, token, variable, with_log
 
 EXPOSED = [token("tool"), variable("ops/admin", token=secret_of("tool"))]
 PRIVILEGED = {"privileged": True}
@@ -44,6 +44,21 @@ def test_findings_from_the_log_do_not_displace_a_job(hidden):
 def test_an_exposed_token_is_still_replaced_if_the_log_shows_its_use():
     for text in advice([*EXPOSED, job()], short_lived("miner", "tool", sh=MINER)):
         assert text.count('Replace the exposed token "tool".') == 1
+
+
+@pytest.mark.parametrize(
+    ("first", "changes", "by", "expected"),
+    [
+        (EXPOSED, [token("new")], "tool", "the change to token new"),
+        ([*EXPOSED, policy("read")], [policy("write")], "tool", "the change to policy"),
+        (EXPOSED[:1], EXPOSED[1:], "ci", 'Replace the exposed token "tool".'),
+    ],
+    ids=["token", "policy", "new exposure"],
+)
+def test_findings_from_the_log_do_not_displace_other_objects(first, changes, by, expected):
+    hidden = [*short_lived("one", by, sh=MINER), *short_lived("two", "zed", sh=MINER, config=PRIVILEGED)]
+    for text in advice([*first, job()], [*changes, *hidden]):
+        assert expected in text
 
 
 def test_jobs_from_the_log_do_not_push_a_job_off_its_list():
