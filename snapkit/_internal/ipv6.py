@@ -12,9 +12,9 @@ _PREFIX = "(?:[23][0-9a-f]{3}|f[cdf][0-9a-f]{2}|fe[89a-c][0-9a-f]|64:ff9b|(?:::|
 _LATER_GROUP = f"(?!{_PREFIX}(?::{_GROUP}){{0,6}}::){_GROUP}"  # unless it begins the next address
 #: An address, perhaps with a short port that `split_address()` removes. All repeats are bounded, so a search is linear.
 IPV6 = re.compile(
-    rf"""(?ix:(?<![0-9a-z])
+    rf"""(?ix:(?:(?<![0-9a-z])|(?<=\\[nrt]|\dm)|(?<=%5b))  # also after an escape, a colour code or an encoded bracket
     (?={_PREFIX}:|[0-9a-f]{{3,4}}:(?!{_PREFIX}:){_GROUP})  # not code such as `f64::E`, nor the label in `add:fd00::5`
-    (?!(?<=:)(?:\d{{1,4}}:){{1,2}}:/[\w/.-]{{0,100}}:/)  # not the IDs in `app:x:2000:2000::/home/app:/bin/sh`
+    (?!(?<=:)(?:\d{{1,4}}:){{1,2}}:(?:/[\w/.-]{{0,100}})?:(?:/|\r?\n|$))  # not the IDs in a line of /etc/passwd
     (?:(?:{_GROUP}(?::{_GROUP}){{0,6}})?::(?:(?:{_GROUP}:){{0,5}}{_IPV4}|{_GROUP}(?::{_LATER_GROUP}){{0,6}})?
       |(?<!(?:[0-9a-f]{{4}}:){{3}})(?:{_GROUP}:){{6}}(?:{_IPV4}|{_GROUP}:{_GROUP})
        (?!(?::[0-9a-f]{{4}}){{3}}))  # eight groups, but not amid those of a fingerprint

@@ -17,6 +17,7 @@ ADDRESSES = [
 FORMS = [
     "ip:{}", "node:{}", "source:{}", "tcp6:{}", "Foo::{}", "http://{}:26779/x", "lookup {}: no such host",
     "node:{}:26779: refused", "ip:{}%eth0:4646", "ip:{}.", "addr_{}:26779", "10.0.0.7:{}",
+    r"denied\n{}", "\x1b[31m{}",
 ]  # fmt: skip
 
 
@@ -55,6 +56,11 @@ def test_a_label_that_looks_like_a_group_is_no_part_of_the_address(text):
     assert in_training(FULL if FULL in text else "2001:db8::a4") in in_training(text)
 
 
+@pytest.mark.parametrize("replace", [in_training, NAMES.name_text])
+def test_an_address_in_encoded_brackets_is_replaced(replace):
+    assert replace(FULL) in replace(f"http://%5B{FULL}%5D/x")
+
+
 @pytest.mark.parametrize("second", ["2001:db8:8765:7::a4", "10.20.30.40"])
 def test_an_address_after_another_one_is_replaced(second):
     first = "fd12:1:2:3:4::5:6"
@@ -66,6 +72,7 @@ def test_an_address_after_another_one_is_replaced(second):
     [
         "std::io", "std::f64::consts::E", "crate::db::add", "Foo::bad::face", "at 12:30:45: done", "time:12:30:45",
         "04/Jan/2027:16:06:31", "ip:::1", "app:x:2000:2000::/home/app:/bin/sh", "arn:aws:iam::234567890123:role/a",
+        "app:x:1000:1000:::", "app:x:2000:2000::/home/app:",
         "MD5:" + ":".join(["2a", "fd"] * 8), ":".join(["2a3f", "fd91"] * 8),
     ],
 )  # fmt: skip

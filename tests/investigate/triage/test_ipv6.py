@@ -44,6 +44,7 @@ def test_another_spelling_is_not_new(place, spelling):
     [
         "{}", "ip:{}", "node:{}", "db:{}", "tcp6:{}", "{}:26779", "{}: no such host", "{}%eth0", "--peer={},",
         "https://[{}]/x", "https://app:secret@[{}]:443", "http://{}:26779/x", "redis://{}:16379/0",
+        r"nameserver\t{}",
     ],
 )  # fmt: skip
 def test_an_address_is_the_only_host_in_each_form(form):
@@ -58,6 +59,7 @@ def test_an_address_is_the_only_host_in_each_form(form):
     [
         "::1", "[::]:8080", "postgres://app:secret@[::1]/shop", "::ffff:127.0.0.1", "ff02::1 ip6-allnodes",
         "http://fe80::1", "allow 2001:db8:2002::/48;", "fd00::5/128", "std::io", "a::b", "12:30:45",
+        "rows[2000::2]", "select 2048::dec", "app:x:2000:2000:::/bin/sh", "app:x:2000:2000::/home/app:\n",
         "2a:42:ac:11:00:02", "app:x:2000:2000::/home/app:/bin/sh", ":".join(["2a3f", "fd91"] * 8),
     ],
 )  # fmt: skip
