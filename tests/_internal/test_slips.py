@@ -135,7 +135,7 @@ def test_a_wrong_data_directory_stops_nothing(name, tmp_path):
 
 
 @each_shell
-@pytest.mark.parametrize("unit", ["active", "activating"])  # The second: systemd keeps restarting a crashing server.
+@pytest.mark.parametrize("unit", ["active", "activating", "deactivating"])
 @pytest.mark.parametrize("procedure", [INSTALL_PEERS, INSTALL_DIRECTORY], ids=["peers.json", "directory"])
 def test_nothing_is_installed_while_nomad_runs(procedure, unit, shell, tmp_path):
     assert "Nomad is running" in Machine(tmp_path, unit, shell).refuses(block_of(procedure))
@@ -146,6 +146,19 @@ def test_a_rescued_directory_is_installed_only_once(tmp_path):
     machine.paste(block_of(INSTALL_DIRECTORY))
     assert machine.read("data dir/server/raft/raft.db") == "rescued"
     machine.refuses(block_of(INSTALL_DIRECTORY))
+
+
+@each_shell
+@pytest.mark.parametrize("node_id", [OTHER, HERE, f"{HERE}\r\n", "garbage", None])
+def test_a_rescued_directory_is_not_installed_on_another_server(node_id, shell, tmp_path):
+    machine = Machine(tmp_path, shell=shell)
+    machine.write({"rescued/node-id": HERE, "data dir/server/node-id": node_id or ""})
+    if node_id is None:
+        (machine.data / "server/node-id").unlink()
+    if node_id == OTHER:
+        assert "another server" in machine.refuses(block_of(INSTALL_DIRECTORY))
+    else:
+        assert machine.paste(block_of(INSTALL_DIRECTORY)).returncode == 0
 
 
 def test_nothing_is_installed_without_its_files(tmp_path):
@@ -169,6 +182,22 @@ def test_peers_json_is_installed_only_on_a_server_that_it_lists(shell, tmp_path)
 def test_only_the_named_node_gets_a_new_secret(shell, tmp_path):
     output = Machine(tmp_path, "active", shell).refuses(f"NODE={OTHER}\n{NEW_SECRET}")
     assert (HERE in output, OTHER in output) == (True, True)
+
+
+@each_shell
+def test_a_failed_purge_leaves_the_agent_running(shell, tmp_path):
+    """Without NOMAD_ADDR, the purge goes to the agent that the block has stopped."""
+    machine = Machine(tmp_path, "active", shell)
+    done = machine.paste(f"nomad() {{ grep -qx active unit; }}\n{NEW_SECRET}")
+    assert (done.returncode, machine.read("unit"), machine.read("data dir/client/client-id")) == (1, "active", HERE)
+
+
+@each_shell
+def test_ctrl_c_leaves_no_reset_file(shell, tmp_path):
+    machine = Machine(tmp_path, shell=shell)
+    machine.paste(f"nomad() {{ touch asked; sh -c 'kill -INT $PPID $$'; }}\n{RESET}")
+    assert (tmp_path / "asked").exists()
+    assert not (machine.data / "server/acl-bootstrap-reset").exists()
 
 
 @pytest.mark.parametrize("unit", ["active", "activating", "inactive"])

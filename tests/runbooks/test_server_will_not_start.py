@@ -103,17 +103,17 @@ def test_a_server_that_responds_without_a_leader_prevents_the_rescue(tmp_path: P
 
 
 @pytest.mark.essential
-@pytest.mark.parametrize(("is_same_server", "has_token"), [(True, True), (True, False), (False, True)])
-def test_a_copy_of_a_repaired_server_is_not_rescued_in_silence(is_same_server, has_token, tmp_path, monkeypatch):
-    disk = damaged_disk("1.11.3", "freelist", tmp_path / "disk")
+@pytest.mark.parametrize("doubt", ["", "no token", "another ID", "it can start"])
+def test_a_copy_of_a_repaired_server_is_not_rescued_in_silence(doubt, tmp_path, monkeypatch):
+    disk = damaged_disk("1.11.3", "log-gone" if doubt == "it can start" else "freelist", tmp_path / "disk")
     with snapkit.serve(path_of("v2.0.5/friday")) as running:
-        monkeypatch.setenv("NOMAD_TOKEN", running.token if has_token else "")
+        monkeypatch.setenv("NOMAD_TOKEN", "" if doubt == "no token" else running.token)
         run = snapkit.ServerWillNotStart(data_dir=disk, address=running.address)
         run.check_directory()
-        member = {"Tags": {"id": run.status.node_id if is_same_server else "new"}}
+        member = {"Tags": {"id": "new" if doubt == "another ID" else run.status.node_id}}
         monkeypatch.setattr(Client, "members", lambda _: [member])
         verdict = run.check_others()
-        if is_same_server and has_token:
+        if not doubt:
             assert run.rescue().text == "No rescue is needed, because this server is running again."
         else:
             assert (verdict.status, "undo every later write" in repr(verdict)) == ("warning", True)
@@ -182,7 +182,8 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         assert client.get("/v1/var/app/db").value["Items"] == {"password": variable}
         parameters |= {"data_dir": damaged_disk(release, damage, tmp_path / "copy"), "confirm": cluster_id(disk)}
         on_a_copy = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
-        assert (on_a_copy.status, "Now install it" in on_a_copy.text) == (0, False), on_a_copy.text
+        assert on_a_copy.status == 0, on_a_copy.text
+        assert "No directory was written, because this server is running again." in on_a_copy.text
     assert token not in first.file + second.file
     assert files_of(disk / "server.damaged" / "raft") == before
 

@@ -20,8 +20,8 @@ def write_peers(path: str | os.PathLike[str], servers: Mapping[str, str], *, ove
     Args:
         path: The new file.
         servers: The RPC address of each server by its ID, which is in the server's file `server/node-id`. With Raft
-            protocol 2, the ID is the address. It must be `IP:PORT` or `[IPv6]:PORT`: a leader removes a server that
-            has a host name, even itself.
+            protocol 2, the ID is the address. It is written unchecked, so give `IP:PORT` or `[IPv6]:PORT`: a leader
+            removes a server that has a host name, even itself.
         overwrite: Whether to replace an existing file.
 
     Raises:
