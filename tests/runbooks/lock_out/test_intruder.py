@@ -28,6 +28,7 @@ from tests.runbooks.lock_out.responder import (
 )
 from tests.runbooks.running import plain_commands, run_cells
 from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
+from tests.support.machines import running_allocations
 from tests.support.shells import PAUSE, paste
 
 SECRET = "/v1/var/nomad/jobs"  # Each workload identity can read it.
@@ -45,6 +46,7 @@ def run_job(client, name, kind="service", variable=""):
     group = {"Name": "main", "Tasks": [task], "Update": {"MaxParallel": 0} if kind == "service" else None}
     client.put("/v1/jobs", {"Job": {"ID": name, "Type": kind, "Datacenters": ["*"], "TaskGroups": [group]}})
     until(lambda: identities(name))
+    until(lambda: running_allocations(client, name))  # A lock-out checks only the jobs that the servers saw running.
 
 
 def identities(job):
