@@ -36,6 +36,11 @@ class UrlParts(NamedTuple):
         return bool(others) and (":" in authority or "?" in self.login or "#" in self.login)
 
 
+def bracketed(host: str) -> str:
+    """Return a host as it stands before a port: an IPv6 address is in brackets."""
+    return f"[{host}]" if ":" in host else host
+
+
 def shown_url(url: str) -> str:
     """Return a URL without its login and its query."""
     if isinstance(url, ShortenedUrl):

@@ -28,6 +28,7 @@ from snapkit._internal.files import closed_on_error, refuse_windows
 from snapkit._internal.nomad_releases import EMULATED_RELEASE
 from snapkit._internal.parameters import check_arguments, normalize_arguments
 from snapkit._internal.progress import paused
+from snapkit._internal.urls import bracketed
 from snapkit.archive import age_encryption
 from snapkit.archive.archive_notes import note_copies
 from snapkit.emulator.api.core import Server, Session
@@ -269,8 +270,7 @@ def serve(source: SnapshotFiles, **options: Any) -> ServedCluster:
 def _address(host: str, port: int, uds: Path | None, scheme: str) -> str:
     if uds is not None:
         return f"unix://{uds}"
-    url_host = f"[{host}]" if ":" in host else host
-    return f"{scheme}://{url_host}:{port}"
+    return f"{scheme}://{bracketed(host)}:{port}"
 
 
 @contextmanager

@@ -103,13 +103,14 @@ def test_a_server_that_responds_without_a_leader_prevents_the_rescue(tmp_path: P
 
 
 @pytest.mark.essential
-@pytest.mark.parametrize("doubt", ["", "no token", "another ID", "it can start"])
+@pytest.mark.parametrize("doubt", ["", "no token", "another ID", "it can start", "no leader"])
 def test_a_copy_of_a_repaired_server_is_not_rescued_in_silence(doubt, tmp_path, monkeypatch):
     disk = damaged_disk("1.11.3", "log-gone" if doubt == "it can start" else "freelist", tmp_path / "disk")
     with snapkit.serve(path_of("v2.0.5/friday")) as running:
         monkeypatch.setenv("NOMAD_TOKEN", "" if doubt == "no token" else running.token)
         run = snapkit.ServerWillNotStart(data_dir=disk, address=running.address)
         run.check_directory()
+        running.faults = Faults(no_leader=doubt == "no leader")
         member = {"Tags": {"id": "new" if doubt == "another ID" else run.status.node_id}}
         monkeypatch.setattr(Client, "members", lambda _: [member])
         verdict = run.check_others()

@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 from snapkit._internal.display.dates import format_time
-from snapkit._internal.model.servers import host_and_port
 from snapkit._internal.time_units import SECOND
+from snapkit._internal.urls import bracketed
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, Server, authorize, query_meta, route
 
 # -- the server itself
@@ -73,7 +73,7 @@ def agent_self(api: Api, request: Request) -> Response:
         "Name": server.name,
         "Region": server.region,
         "Ports": {"HTTP": server.port, "RPC": server.port + 1, "Serf": server.port + 2},
-        "AdvertiseAddrs": {"HTTP": host_and_port(server.host, server.port), "RPC": server.rpc},
+        "AdvertiseAddrs": {"HTTP": f"{bracketed(server.host)}:{server.port}", "RPC": server.rpc},
         "Server": {"Enabled": True, "BootstrapExpect": 1},
         "Client": {"Enabled": False},
         "UI": {"Enabled": False, "ShowCLIHints": False},

@@ -29,7 +29,7 @@ def questions(findings: Mapping[int, TriageFinding]) -> dict[tuple[int, ...], st
         changes = f"the changes in {numbered('finding', numbers)}"
         if len(numbers) == 1:
             changes = f"the change in finding {numbers[0]}"
-        if len(numbers) == 1 and first.subject:
+        if len(numbers) == 1 and first.subject and first.place != "evals":  # A garbage collection is no object.
             changes = f"the change to {shorten(first.subject, MAX_NAME)} (finding {numbers[0]})"
         if first.is_exposure:
             sentences[*numbers, *first.token_made] = _about_exposure(first)
@@ -68,6 +68,8 @@ def _about_exposure(finding: TriageFinding) -> str:
     if finding.token_made:
         used = f"The {token}" if len(exposure.tokens) == 1 else "An exposed token"
         sentences.append(f"{used} was then used in {numbered('finding', finding.token_made)}.")
+        if not worst.is_revoked:  # Somebody is using it, so this comes first.
+            sentences.insert(0, f"Replace the {token}.")
     elif worst.is_revoked:
         sentences.append(f"The {token} was used before it was revoked.")
     else:

@@ -14,6 +14,7 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.responses import NamespaceServices
 from snapkit._internal.model.services import Registration
 from snapkit._internal.progress import phase
+from snapkit._internal.urls import bracketed
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.typed_reads import get_as, list_allocations
@@ -35,10 +36,7 @@ class KeptAddress(NamedTuple):
 
     @property
     def endpoint(self) -> str:
-        host = self.registration.Address
-        if ":" in host:
-            host = f"[{host}]"
-        return f"{host}:{self.registration.Port}"
+        return f"{bracketed(self.registration.Address)}:{self.registration.Port}"
 
 
 def dead_addresses(client: Client, allocations: Iterable[Allocation]) -> list[Registration]:

@@ -22,8 +22,10 @@ from snapkit import actions, open_log
 from snapkit._internal.raftlog.verbs import BY_NOMAD
 from snapkit.analysis.actions import Action, names_of_tokens, summary
 from snapkit.investigate.triage import Triage, triage
+from snapkit.investigate.triage.questions import questions
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.actors import job_registrations
+from tests.investigate.triage.builders import snapshots
 from tests.investigate.triage.recorded_incidents import days
 
 FIRST = 15
@@ -411,7 +413,9 @@ def test_a_forced_garbage_collection_is_an_action(tmp_path: Path) -> None:
     (tmp_path / "raft.db").write_bytes(lzma.decompress(packed.read_bytes()))
     with open_log(tmp_path) as log:
         found = actions(log=log)
+        (finding,) = (each for each in triage(*snapshots([]), log=log).finding_list if each.place == "evals")
     assert found.loc[found["Action"] == "forced", "Index"].tolist() == [472]
+    assert questions({1: finding}) == {(1,): "Find out who made the change in finding 1."}
 
 
 def test_a_long_value_is_shown_where_it_changed() -> None:
