@@ -14,7 +14,7 @@ from tests.conftest import DATA
 #: Add a new release at the end. An unchanged notebook then keeps its name in `RESULTS` and in the IDs of the tests.
 RELEASES = [
     "0.6.0", "0.5.0", "0.7.0", "0.9.0", "0.8.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0",
-    "0.14.0", "0.15.0", "0.16.0",
+    "0.14.0", "0.15.0", "0.16.0", "0.17.0",
 ]  # fmt: skip
 FILES = {file.parent.name: file for file in Path(__file__).parent.glob("*/notebooks.json")}
 

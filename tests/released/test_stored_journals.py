@@ -211,3 +211,17 @@ def test_a_journal_of_format_4_rolls_back(serve, work):
     served = serve(f"{work}.snap", plan_in(work))
     ran = run("restore", "--rollback", f"{work}/restore.jsonl", *served.options, "--json")
     assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 1), ran
+
+
+@pytest.mark.slow
+@written_by("0.17.0")
+def test_a_prompted_restore_is_only_checked_again_and_rolls_back_after_a_confirmation(serve):
+    unpack("stored.tar.xz")
+    journal = "stored/restore.jsonl"
+    served = serve("stored/restored.snap", plan_in("stored"))
+    ran = restore("--resume", journal, "--timeout", "0")
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 0), ran
+    assert "has to be confirmed" in failed(run("restore", "--rollback", journal, "--timeout", "0"))
+    assert served.uploads == 0
+    ran = run("restore", "--rollback", journal, *served.options, "--json")
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 1), ran
