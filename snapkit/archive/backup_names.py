@@ -9,6 +9,7 @@ from snapkit.archive.path_shapes import shape_of
 
 SNAPSHOT_SUFFIX = re.compile(r"\.snap(shot)?(\.(gz|xz|zst|bz2|age))*$", re.IGNORECASE)
 _ENCRYPTED_SUFFIX = re.compile(r"\.(age|gpg|pgp|asc|enc)$", re.IGNORECASE)
+_FULL_DATE = re.compile(r"20\d\d[-_.]?[01]\d[-_.]?[0-3]\d")  # `0200` can be a time, in a directory for each day
 _OTHER_PRODUCT = re.compile("consul|vault|openbao|etcd")
 _OTHER_CONTENT = re.compile(r"(?<![a-z])(log|env|conf|config|hcl|json|txt|tls|pem|key|keystore|token|sha256)(?![a-z])")
 _ARCHIVE = re.compile(r"\.(snap|snapshot|tgz|tar|zip|gz|xz|zst|bz2|bak|age|gpg|pgp|asc|enc)\b|^[^.]*\d[^.]*$")
@@ -21,6 +22,7 @@ class BackupNames:
         self._paths = set(paths)
         self._shapes = {shape_of(_plain(path)) for path in self._paths}  # A script may begin to encrypt its files.
         self._directories = {path.rpartition("/")[0] for path in self._paths}
+        self._names = {path.rpartition("/")[2] for path in self._paths}
 
     def is_of_same_script(self, path: str) -> bool:
         """Whether a file is named like a further backup."""
@@ -33,6 +35,8 @@ class BackupNames:
         if self.is_of_same_script(path):
             return True
         directory, _, name = path.rpartition("/")
+        if _FULL_DATE.search(name) and _plain(name) != name and _plain(name) in self._names:  # as in `offsite/`
+            return False
         name = name.lower()
         own_directory = "" if directory in self._directories else directory.rpartition("/")[2].lower()
         if _OTHER_PRODUCT.search(f"{own_directory}/{name}") and "nomad" not in name:

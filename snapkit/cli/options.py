@@ -7,6 +7,8 @@ from typing import Annotated, Any
 
 import typer
 
+from snapkit._internal.parameters import one_namespace
+
 
 def argument(text: str, metavar: str | None = None) -> Any:
     """Return an argument for `Annotated`. The default metavar is the parameter name."""
@@ -23,11 +25,6 @@ def as_tables(names: list[str] | None) -> list[str] | None:
     from snapkit._internal.schema.types import table_name
 
     return names and [table_name(name) for name in names]
-
-
-def one_namespace(name: str | None) -> str | None:
-    """Return the name of a namespace. `*` means all, as for the `nomad` command."""
-    return None if name == "*" else name
 
 
 FILE = "A snapshot, a directory of snapshots, a server's data directory, or a URL (s3://…); - for standard input."

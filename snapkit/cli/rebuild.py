@@ -7,8 +7,9 @@ from pathlib import Path
 from typing import Annotated
 
 from snapkit._internal.display.dates import format_time
+from snapkit._internal.typed_times import moment_of
 from snapkit.cli.app import app
-from snapkit.cli.inputs import moment_of, require_free
+from snapkit.cli.inputs import require_free
 from snapkit.cli.options import Json, Overwrite, argument, option
 from snapkit.cli.output import note, print_result
 

@@ -9,8 +9,9 @@ from textwrap import wrap
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
 from snapkit._internal.display.text import counted, told_apart
+from snapkit._internal.typed_times import moment_of
 from snapkit.cli.app import app
-from snapkit.cli.inputs import end_of, moment_of, note_missing, opened_all, opened_log, require_free
+from snapkit.cli.inputs import end_of, note_missing, opened_all, opened_log, require_free
 from snapkit.cli.options import FILE, Identity, Json, Limit, Output, Overwrite, RaftLog, Tables, argument, option
 from snapkit.cli.output import cell, echo, note, print_result, width
 from snapkit.cli.tables import count_summary, draw, row_limit, show_frame, with_details

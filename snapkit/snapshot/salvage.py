@@ -24,7 +24,7 @@ def write_salvaged(snapshot: Snapshot, target: str | os.PathLike[str], *, overwr
     Args:
         snapshot: The open snapshot. It may also be undamaged.
         target: The new file, with permissions 0600. It appears only when it is complete.
-        overwrite: Whether to replace an existing `target`.
+        overwrite: Whether to replace an existing `target`, even if that is the damaged file.
 
     Raises:
         TargetExistsError: `target` exists and `overwrite` is false.

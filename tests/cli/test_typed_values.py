@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from snapkit.cli.inputs import moment_of
+from snapkit._internal.typed_times import moment_of
 from snapkit.errors import SnapshotError
 from snapkit.investigate.fleet.retention import parse_rule
 from tests.cli import run

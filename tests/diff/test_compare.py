@@ -148,6 +148,24 @@ def test_an_unchanged_object_is_an_error_that_says_so() -> None:
         compare(day("monday"), day("tuesday")).get("namespaces", "default")
 
 
+@pytest.mark.parametrize(
+    ("arguments", "cause"),
+    [
+        (("job", "shop/web"), "shop/web did not change"),
+        (("job_versions", "shop", "web", 0), "job_versions shop/web/0 did not change"),
+        (("jobs", "web"), "Neither snapshot has the key 'web'"),
+        (("jobs", "shop", "wbe"), "Neither snapshot has the key 'shop/wbe'"),
+        (("nodes", "any"), "The table 'nodes' was not compared"),
+        (("jbos", "shop/web"), "was not compared. Did you mean jobs"),
+    ],
+)
+def test_the_error_for_an_object_without_changes_names_its_cause(arguments, cause) -> None:
+    changes = compare(day("monday"), day("monday"), tables=["jobs", "job_versions"])
+    for read in (changes.get, changes.readable):
+        with pytest.raises(NotInSnapshotError, match=cause):
+            read(*arguments)
+
+
 # -- the recorded week
 
 

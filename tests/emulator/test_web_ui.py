@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 import requests
@@ -126,3 +127,13 @@ def test_the_link_to_the_web_ui_logs_in_once(cluster: ServedCluster, tmp_path: P
     one_time = {"OneTimeSecretID": cluster.ui(tmp_path).partition("?ott=")[2]}
     answers = [ask(cluster, "POST", "/v1/acl/token/onetime/exchange", one_time, token="") for _ in range(2)]
     assert [answer.status_code for answer in answers] == [200, 403]
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("in_kernel", "seconds", "status"), [(True, 590, 200), (True, 610, 403), (False, 86_400, 200)])
+def test_only_the_login_in_a_notebook_expires(in_kernel, seconds, status, cluster, tmp_path, monkeypatch) -> None:
+    (tmp_path / "index.html").write_text('<head><meta name="nomad-ui/config/environment"></head>')
+    with mock.patch("snapkit.emulator.server.sys", modules={"ipykernel"} if in_kernel else set()):
+        one_time = {"OneTimeSecretID": cluster.ui(tmp_path).partition("?ott=")[2]}
+    monkeypatch.setattr("snapkit.emulator.api.core.time", mock.Mock(time=lambda: time.time() + seconds))
+    assert ask(cluster, "POST", "/v1/acl/token/onetime/exchange", one_time, token="").status_code == status

@@ -162,6 +162,16 @@ def test_the_login_link_works_once_and_the_page_can_be_loaded_again(server: Serv
         assert requests.post(address, json=used, timeout=60).status_code == 403
 
 
+def test_the_login_of_a_cell_that_ran_again_is_used_up_too(server: Server, ui_files: Path) -> None:
+    with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
+        for link in (cluster.ui(ui_files), cluster.ui(ui_files)):
+            page = requests.get(server.address + link.through_jupyter(""), headers=HEADERS, timeout=60)
+            assert f'data-token="{cluster.token}"' in page.text
+            stored = {"OneTimeSecretID": link.partition("ott=")[2]}
+            address = f"{cluster.address}/v1/acl/token/onetime/exchange"
+            assert requests.post(address, json=stored, timeout=60).status_code == 403
+
+
 def test_another_server_on_the_same_port_gets_no_requests(server: Server, ui_files: Path) -> None:
     with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
         _, address = opened_page(server, cluster, ui_files)

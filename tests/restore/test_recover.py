@@ -735,7 +735,7 @@ def test_a_real_server_and_its_command_still_give_the_recorded_results(tmp_path:
             command = one.command.replace("nomad ", f"{nomad} ", 1).replace("job run", "job run -detach")
             ran = paste(command, env=environment)
             assert ran.returncode == 0, (one.command, ran.stdout, ran.stderr)
-            found["commands"][one.command.replace(str(tmp_path), "")] = ran.returncode
+            found["commands"][one.command.replace(str(tmp_path), "").partition(" | awk ")[0]] = ran.returncode
         again = recover(client, FRIDAY, [one for one in every_object() if one[0] != "acl_tokens"], dry_run=True)
         assert set(again.steps["Action"]) == {"same"}, again.fields.to_string()
     if os.environ.get("SNAPKIT_VERDICTS") == "record":

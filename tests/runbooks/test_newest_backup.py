@@ -102,10 +102,12 @@ def test_an_unreadable_file_stops_the_runbook_only_if_it_is_named_like_a_backup(
         *((name, False) for name in ("nomad-backup.log.1.gz", "nomad-token", "nomad.hcl", "snapkit.env.age")),
         *((name, True) for name in ("nomad-v1.11.3.age", "nomad-2.snap.age.1", "latest.snap.age", "key-change.snap")),
         *((name, False) for name in ("consul-1.snap", "vault/1.snap.age", "nomad-tls.zip.age", "2027.snap.gpg")),
+        ("offsite/nomad-20270103.snap.gpg", False),
+        *((name, True) for name in ("offsite/nomad-20270104.snap.gpg", "tomorrow/2027.snap.gpg")),
     ],
 )
 def test_the_names_that_suggest_a_backup(name, expected):
-    names = BackupNames(["/b/consul-and-more-6.bak", "/b/latest.snap", "/b/2027.snap"])
+    names = BackupNames(["/b/consul-and-more-6.bak", "/b/latest.snap", "/b/2027.snap", "/b/nomad-20270103.snap"])
     assert names.may_be_backup(f"/b/{name}") is expected
 
 

@@ -18,6 +18,8 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 
 import snapkit
 from snapkit._internal.key_paths import shown_key_path
+from snapkit._internal.urls import as_argument
+from snapkit.archive import describe
 from snapkit.restore.restore import Plan
 from tests.cli import run
 from tests.conftest import DATA
@@ -218,3 +220,26 @@ def test_the_secret_of_a_token_is_never_repeated_and_never_clears_the_token(fold
         ran = run("log", LOG, "--token", secret, "--json")
         assert (ran.status, ran.out, token["AccessorID"] in ran.err) == (2, "", True)
         assert not leaks(traceback_of(partial(snapkit.rotation_list, file, token=secret)), secret)
+
+
+@pytest.mark.parametrize(
+    "name", ["storage-plugin-jobs.csv", "IMAGE-PLUGIN-1.csv", "age-plugin-x-1a2b3c4d5e.csv", "storage-secret-key-1.csv"]
+)
+def test_a_name_that_only_resembles_a_key_is_a_path(name, tmp_path):
+    assert run("export", WEEK / "friday.snap", tmp_path / name, "--table", "jobs").status == 0
+    assert (tmp_path / name).is_file()
+    assert snapkit.SnapshotError("It is missing.", name).place == name
+
+
+@pytest.mark.parametrize(
+    "key",
+    [AGE.lower(), f"comment\\n{AGE}", "AGE-PLUGIN-YUBIKEY-1QQQQQQZ9X8GF2TVDW0S3JN54KH"],
+    ids=["lowercase", "after an escape", "plugin"],
+)
+def test_a_key_is_never_the_place_of_an_error(key):
+    assert key[-20:] not in str(snapkit.SnapshotError("It is missing.", key))
+
+
+def test_a_shortened_url_is_a_plain_string_that_no_command_repeats():
+    source = describe("https://backups.example/plain-string.snap?signature=hunter2")
+    assert (type(source), source, as_argument(source)) == (str, "https://backups.example/plain-string.snap", "FILE")

@@ -39,6 +39,7 @@ from snapkit.training.answers import (
 )
 from snapkit.training.exercises import PLANS
 from snapkit.training.learner import PROGRESS
+from snapkit.training.setup import open_course
 from snapkit.training.tutor import Exercise
 from tests.cli import failed, run
 from tests.conftest import path_of
@@ -770,3 +771,10 @@ def test_a_trainer_changes_no_folder(here: Path) -> None:
     progress = training.group(here.parent).loc[here.name]
     assert (progress["1"], progress["Stuck"]) == ("", "unknown: snapkit can't read it")
     assert (here / PROGRESS).read_text() == "{"
+
+
+def test_the_tile_opens_the_course_in_a_copy_of_the_notebooks(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    assert run("lab", "--copy-only").status == 0
+    assert open_course(tmp_path).is_relative_to(tmp_path / "snapkit-lab")
+    assert not (tmp_path / "snapkit-training").exists()

@@ -11,7 +11,17 @@ from typing import Any
 
 from snapkit._internal.schema.codec import go_duration
 from snapkit._internal.time_units import SECOND
-from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, route, without
+from snapkit.emulator.api.core import (
+    ONE_TIME_SECONDS,
+    Api,
+    ApiError,
+    Object,
+    Request,
+    Response,
+    authorize,
+    route,
+    without,
+)
 from snapkit.emulator.api.lists import Selection, full_list, paginate
 from snapkit.emulator.api.table import Row
 from snapkit.emulator.go import zero_struct
@@ -119,17 +129,14 @@ def _session_token(api: Api) -> Object:
     return zero_struct("ACLToken") | session | {"Type": "management"}
 
 
-_ONE_TIME_SECONDS = 600  # the TTL of a one-time token
-
-
 @route("/acl/token/onetime", "PUT", "POST", bodiless=True)
 def issue_one_time_token(api: Api, request: Request) -> Response:
     """Return a new one-time token, with which `nomad ui -authenticate` logs in to the web UI."""
     authorize(request.identity.accessor_id is not None or request.secret == api.session.token)
     token = {
-        "OneTimeSecretID": api.session.issue(request.secret, _ONE_TIME_SECONDS),
+        "OneTimeSecretID": api.session.issue(request.secret, ONE_TIME_SECONDS),
         "AccessorID": request.identity.accessor_id or api.session.accessor_id,
-        "ExpiresAt": api.time(_ONE_TIME_SECONDS * SECOND),
+        "ExpiresAt": api.time(ONE_TIME_SECONDS * SECOND),
         "CreateIndex": 0,
         "ModifyIndex": 0,
     }

@@ -59,7 +59,7 @@ def renamed(table: str, name: str) -> tuple[bytes, tuple[str, ...]]:
 def test_a_hostile_name_is_a_single_argument(table: str, name: str, tmp_path: Path) -> None:
     snapshot, key = renamed(table, name)
     fake = tmp_path / "nomad"
-    fake.write_text('#!/bin/sh\nprintf "%s\\0" "$@"\n')
+    fake.write_text('#!/bin/sh\nprintf "%s\\0" "$@"\necho CreateIndex\n')
     fake.chmod(0o700)
     for written in write_files(snapshot, [(table, *key)], tmp_path / "out"):
         environment = {"PATH": f"{tmp_path}:/usr/bin:/bin"}
@@ -82,3 +82,12 @@ def test_arguments_are_quoted_if_needed() -> None:
     assert nomad_command("job eval", "web", namespace="shop") == "nomad job eval -namespace=shop web"
     assert nomad_command("job run", "-x.hcl", json=True) == "nomad job run -json -- -x.hcl"
     assert nomad_command("alloc stop", "a b", namespace="$(id)") == "nomad alloc stop '-namespace=$(id)' 'a b'"
+
+
+@each_shell
+@pytest.mark.parametrize(("response", "status"), [('{"CreateIndex":7}', 0), ("Permission denied", 1), ("", 1)])
+def test_a_request_that_the_server_rejects_fails(response: str, status: int, shell: str, tmp_path: Path) -> None:
+    """`nomad operator api` exits with 0 after any HTTP status."""
+    [role] = write_files(path_of("v2.0.5/friday"), ["acl_roles/on-call"], tmp_path / "files")
+    done = paste(f"nomad() {{ printf %s '{response}'; }}\n{role.command}", shell=shell, cwd=tmp_path)
+    assert (done.returncode, response in done.stdout) == (status, True)

@@ -619,3 +619,16 @@ def test_no_disk_is_renamed_if_the_list_cannot_name_it(site):
     site.install("cp", f'case "$2" in *.tsv) exit 1;; esac; exec {shutil.which("cp")} "$@"')
     site.run("save", status=1)
     assert not site.path(NOW, "new").is_symlink()
+
+
+@pytest.mark.parametrize("response", ["", "{}", "Permission denied"])
+def test_an_http_error_is_not_a_node_without_allocations(response, tmp_path):
+    """Old releases ask the servers for a node's allocations. `nomad operator api` exits with 0 after any status."""
+    site = Site(tmp_path)
+    site.script = replace(site.script, has_new_servers=False)
+    for node in site.clients:
+        site.write(f"{node}/data/client/client-id", "id")
+    site.install(
+        "nomad", f'case "$2 $3" in "api /v1/node/"*) printf %s "{response}";; api*) cat listed;; *) false;; esac'
+    )
+    assert "READ" in site.run("save", status=1)
