@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+import io
 import re
 import shlex
 import zlib
@@ -16,7 +17,7 @@ from typing import IO, TYPE_CHECKING, Any, cast
 
 from snapkit import archive
 from snapkit._internal.files import HOW_TO_REPLACE
-from snapkit.archive import Archive, Progress, age_encryption
+from snapkit.archive import Archive, Progress, Source, age_encryption
 from snapkit.archive.age_encryption import Identity, Recipient
 from snapkit.archive.model import Sink
 from snapkit.archive.pipes import Consumer
@@ -263,6 +264,16 @@ class Upload(HashingReader):
         if self._before_end is not None and data and self.done == self._size:
             self._before_end()
         return data
+
+
+@contextmanager
+def seekable_file(source: Source) -> Iterator[IO[bytes]]:
+    """Yield a source as a file that can be read several times. An open file needs no copy, and stays open."""
+    if type(source) is io.BufferedReader and not source.closed and source.seekable() and source.tell() == 0:
+        yield source
+        return
+    with archive.RereadableSource(source) as rereadable, rereadable.open() as file:
+        yield file
 
 
 @contextmanager

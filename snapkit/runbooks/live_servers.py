@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from snapkit._internal.model.servers import AutopilotHealth, Member, RaftConfiguration, RaftServer, ServerHealth
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
+from snapkit.client.polling import poll
 from snapkit.client.typed_reads import get_as, incomplete_response, parse_response
+
+HEALTH_TIMEOUT = 10.0  # seconds; the leader polls its followers every 2 seconds
 
 
 def gossip_members(client: Client) -> list[Member]:
@@ -32,3 +37,21 @@ def health_reports(client: Client) -> list[ServerHealth]:
             raise
         return []
     return parse_response(client, "/v1/operator/autopilot/health", health, AutopilotHealth).Servers or []
+
+
+def silent_voters(client: Client, peers: Sequence[RaftServer]) -> list[str]:
+    """Return the names of the voters that were not seen to respond to the leader.
+
+    Gossip and Autopilot list a crashed server as healthy for up to a minute. But Autopilot then repeats its last
+    report, so a new value of `LastContact` proves that the server runs.
+    """
+    silent = {peer.ID: peer.Node for peer in peers if peer.Voter and not peer.Leader}
+    first_contacts: dict[str, str] = {}
+
+    def still_silent() -> list[str]:
+        for server in health_reports(client) if silent else ():
+            if server.Healthy and first_contacts.setdefault(server.ID, server.LastContact) != server.LastContact:
+                silent.pop(server.ID, None)
+        return sorted(silent.values())
+
+    return poll(still_silent, HEALTH_TIMEOUT, pause=1)

@@ -39,6 +39,7 @@ class Job:
     check: bool = False  #: Whether Nomad checks /health, which an unhealthy release lacks
     distinct_hosts: bool = False
     reschedule: bool = True
+    kill_timeout: int = 1  #: Seconds that a stop takes, because the first process of a container ignores the signal
     update: dict = field(default_factory=dict)  #: Settings of the block `update`
 
     def path(self, below=""):
@@ -96,7 +97,7 @@ class Job:
             "Name": name,
             "Driver": self.driver,
             "Config": config,
-            "KillTimeout": SECOND,  # The first process of a container ignores the signal.
+            "KillTimeout": self.kill_timeout * SECOND,
             "Resources": {"CPU": 20, "MemoryMB": self.memory},
             "LogConfig": {"Disabled": True, "MaxFiles": 1, "MaxFileSizeMB": 1},  # Saves two processes for each task.
         }

@@ -7,10 +7,10 @@ import json
 import os
 import re
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from snapkit import Client, PracticeCluster
+from snapkit import Client, PracticeCluster, SnapshotError
 from snapkit.training.game_day.disasters import DISASTERS
 from snapkit.training.game_day.workload import GREETING
 from tests.runbooks.running import RUNBOOKS, papermill
@@ -40,6 +40,12 @@ def assert_fits_the_practice_cluster(text):
     for call in CALL.findall(text):
         name, _, arguments = call.removeprefix("cluster.").partition("(")
         eval(f"bind(None, {arguments}", {"bind": inspect.signature(getattr(PracticeCluster, name)).bind})
+
+
+def _event_lines(stub):
+    yield f"{stub['ID']} {stub['Name']} on {stub['NodeName']}: {stub['DesiredStatus']}, {stub['ClientStatus']}"
+    for name, task in (stub["TaskStates"] or {}).items():
+        yield f"  {name} {task['State']}: {[(event['Type'], event['Time']) for event in task['Events'] or ()]}"
 
 
 class Player:
@@ -75,6 +81,21 @@ class Player:
         self.copies = Path(links.links[0][1]).parent
         self.still_has(problem)
         return repr(alert)
+
+    @contextmanager
+    def keeping_evidence(self):
+        """If the block fails, keep the agents' logs and the allocations' events, and print them for the log of CI."""
+        try:
+            yield
+        except BaseException:
+            evidence = {f"{name}.log": agent.log for name, agent in self.cluster.agents.items()}
+            with suppress(SnapshotError):
+                stubs = self.api.get("/v1/allocations", namespace="*").value
+                evidence["allocations.txt"] = "\n".join(line for stub in stubs for line in _event_lines(stub))
+            for name, text in evidence.items():
+                (self.folder / name).write_text(text)
+                print(f"-- {self.folder / name}", *text.splitlines()[-200:], sep="\n")
+            raise
 
     def still_has(self, problem):
         checked = self.cluster.check(timeout=0)

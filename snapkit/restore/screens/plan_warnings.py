@@ -35,7 +35,7 @@ _SET_BY_CLIENT = ("Meta", "Name", "NodeClass", "Datacenter", "NodePool")
 
 
 def not_shown(findings: Iterable[Finding], jobs: Sequence[JobEffect], effects: Iterable[Effect]) -> list[Finding]:
-    """Return the warnings and the losses of data that neither the table nor `object_lines()` show."""
+    """Return the warnings, the losses of data and the note on TMPDIR, unless the table or `object_lines()` has them."""
     shown = {
         WATCHERS,
         NEW_SERVERS,
@@ -46,7 +46,7 @@ def not_shown(findings: Iterable[Finding], jobs: Sequence[JobEffect], effects: I
         shown.update(JOB_CHECKS)
     remaining = []
     for finding in findings:
-        is_warning = finding.severity == "warning" or finding.check == DATA_LOST
+        is_warning = finding.severity == "warning" or finding.check in (DATA_LOST, "preflight.disk")
         if is_warning and finding.check not in shown:
             remaining.append(finding)
     # Those about the cluster come before those about the file.
@@ -72,7 +72,8 @@ def warning_lines(warnings: Iterable[Finding], backup: str) -> Iterator[Line]:
             continue
         for finding in group[:MAX_LISTED]:
             text = finding.message if finding.check in _WITH_NODE_NAME else finding.located
-            yield Line(as_sentence(text, capital=False), "warning")
+            text = as_sentence(text, capital=False)
+            yield Line(f"Note: {text}") if finding.severity == "note" else Line(text, "warning")
         yield from _rest_and_advice(group)
 
 

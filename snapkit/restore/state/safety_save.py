@@ -10,6 +10,7 @@ import itertools
 import os
 import shlex
 from collections.abc import Mapping
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,7 @@ from snapkit.checks import verify
 from snapkit.client.client import Client
 from snapkit.client.transfer import Saved
 from snapkit.client.upload_result import grew_from, is_unwritten_since
-from snapkit.errors import SnapshotError, as_sentence
+from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.restore.clients.last_reports import client_work
 from snapkit.restore.journal import Journal, moved_with, not_seen_running
 from snapkit.restore.journal_steps import JournalStep, upload_steps
@@ -79,7 +80,13 @@ class SafetySave:
             details = _save(client, str(newer), stopped)
             if details["index"] == self.details["index"]:
                 return
-            with open_snapshot(path, limits=LIVE_LIMITS) as before, open_snapshot(newer, limits=LIVE_LIMITS) as live:
+            with ExitStack() as stack:
+                try:
+                    before = stack.enter_context(open_snapshot(path, limits=LIVE_LIMITS))
+                    live = stack.enter_context(open_snapshot(newer, limits=LIVE_LIMITS))
+                except SourceError as error:  # such as a full TMPDIR
+                    error.message = f"{as_sentence(error.message)} So {stopped}."
+                    raise
                 if not grew_from(live, before, before.meta.index or 0):
                     message = f"Another restore has just replaced the state of the cluster. So {stopped}."
                     advice = remedy("new_plan")
