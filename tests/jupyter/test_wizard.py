@@ -316,3 +316,16 @@ def test_a_stored_notebook_shows_a_page(
     assert "Restore plan" in static["text/html"]
     assert static["text/plain"] == "<RestoreWizard planned>"
     assert cluster.token not in static["text/html"]
+
+
+def test_a_rollback_names_a_write_after_its_preview(cluster: ServedCluster, tmp_path: Path) -> None:
+    steps = wizard(cluster, tmp_path)
+    steps.plan_button.click()
+    for button in (steps.restore_button, steps.back_button):
+        steps.confirm.value = steps.plan.confirmation
+        if button is steps.back_button:
+            steps.client.put("/v1/var/hotfix", {"Items": {"value": "by hand"}})
+        button.click()
+    assert status(steps) == "rolled back"
+    assert "Writes that you were not shown before were reverted" in steps.message.value
+    assert "default/hotfix" in steps.outcome_view.value

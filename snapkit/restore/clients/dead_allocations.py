@@ -33,7 +33,7 @@ from urllib.parse import quote
 
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import NIL
-from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.model.nodes import Node
 from snapkit._internal.model.responses import WriteResponse
 from snapkit._internal.model.statuses import LONG_RUNNING_TYPES, SYSTEM_TYPES
@@ -158,6 +158,17 @@ def hand_over(client: Client, journal: Journal, left: Iterable[Allocation]) -> l
                 stop(client, [allocation])
             stopped.append(allocation)
     return stopped
+
+
+def stop_completed(client: Client, jobs: Collection[JobKey]) -> None:
+    """Stop the allocations of these services that have completed by themselves, and were replaced.
+
+    A client that received one again while it was still stopping it does not learn of its end, and would start it at the
+    next restart of the agent. A stop raises its AllocModifyIndex, so that the client reads it again.
+    """
+    stubs = list_allocations(client) if jobs else []
+    completed = [stub for stub in stubs if stub.has_completed_unasked and stub.job_key in jobs]
+    stop(client, [Allocation(stub.ID, stub.job_key, stub.JobType, "failed") for stub in completed])
 
 
 def _stop_unreported(client: Client, journal: Journal, dead_allocs: Sequence[DeadAllocation]) -> list[Allocation]:

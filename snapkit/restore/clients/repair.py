@@ -11,6 +11,7 @@ from typing import TypeAlias
 from snapkit._internal.display.text import key_text
 from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.model.services import Registration
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
 from snapkit.client.polling import poll
@@ -282,6 +283,8 @@ class Repairer:
             if dead.is_sticky or dead.allocation.id not in self._handled:
                 uncollected.append(dead)
         dead_allocations.collect(self._client, uncollected)
+        services = {each.job for each in self._repair.replaced if each.job_type in LONG_RUNNING_TYPES}
+        dead_allocations.stop_completed(self._client, services - self._repair.held)
 
     def _delete(self, addresses: Sequence[Registration]) -> None:
         kept = delete_addresses(self._client, self._journal, addresses)

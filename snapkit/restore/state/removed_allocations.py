@@ -9,20 +9,25 @@ from __future__ import annotations
 import math
 import time
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from functools import cached_property
 
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import JobKey
+from snapkit.client.cluster_errors import ClusterError
+from snapkit.client.typed_reads import list_allocations
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
+from snapkit.restore.clients.singleton_wait import NewerTasks
 from snapkit.restore.clients.stop_times import UNKNOWN_VERSION, queue_time, stop_time
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.state.after_restore import ready_nodes
 from snapkit.restore.state.session import RestoreSession
 from snapkit.restore.sticky.markers import has_saved_data
+from snapkit.restore.sticky.undo_disks import inherited_record
 from snapkit.snapshot import Snapshot
 
 
@@ -96,12 +101,7 @@ class RemovedAllocations:
     @cached_property
     def _removed_by_restore(self) -> dict[JobKey, dict[str, float]]:
         """A rollback lists the allocations again that its restore has removed. They may still be stopping."""
-        woken = _first_accepted(newest_restore(self._session.run.journal.entries))
-        removed = []
-        for alloc in self._listed_now.values():
-            if alloc.ID not in self._listed_before and alloc.NodeID in woken:
-                removed.append(alloc)
-        return _deadlines(removed, woken)
+        return _deadlines_of_restore(self._session, self._listed_before)
 
     @cached_property
     def _possible_nodes(self) -> dict[str, float]:
@@ -139,6 +139,32 @@ class RemovedAllocations:
         for allocation_id, seconds in self._ended_since.items():
             by_node[self._listed_now[allocation_id].NodeID].append(seconds)
         return max(map(queue_time, by_node.values()), default=0)
+
+
+def wait_for_sticky_tasks(session: RestoreSession) -> None:
+    """Before a rollback, wait until the clients have stopped the tasks whose disks were saved for the restore.
+
+    If such a task ends after the upload, its allocation is `complete`, and Nomad gives the replacement an empty disk.
+    The wait has the usual limit, and the rollback goes on after it.
+    """
+    run = session.run
+    sources = {disk.source for disk in inherited_record(run.journal.entries, session.sent).disks}
+    if not sources:
+        return
+    client = run.find_client()
+    with suppress(ClusterError):  # After an interrupted restore, the cluster may not respond.
+        listed = {stub.ID for stub in list_allocations(client)}
+        removed = [alloc for alloc in _not_ended(session.sent).values() if alloc.ID in sources - listed]
+        by_job = _deadlines_of_restore(session, listed)
+        tasks = NewerTasks(client, lambda dead: by_job.get(dead.job, {}), run.timeout, session.dialog.waits)
+        tasks.wait([Allocation(alloc.ID, alloc.job_key, alloc.job.Type, "lost", alloc.NodeID) for alloc in removed])
+
+
+def _deadlines_of_restore(rollback: RestoreSession, kept: Container[str]) -> dict[JobKey, dict[str, float]]:
+    """Return the deadlines for the allocations that the restore has removed. `kept` has the IDs of the others."""
+    woken = _first_accepted(newest_restore(rollback.run.journal.entries))
+    removed = [alloc for alloc in _not_ended(rollback.sent).values() if alloc.ID not in kept and alloc.NodeID in woken]
+    return _deadlines(removed, woken)
 
 
 def _not_ended(snapshot: Snapshot) -> dict[str, Alloc]:

@@ -18,12 +18,14 @@ from snapkit.restore.clients.dead_allocations import is_system
 from snapkit.restore.clients.running_jobs import Allocation, Workloads
 from snapkit.restore.messages import CHECKS, RUNS_WITHOUT_DATA
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
+from snapkit.restore.sticky.hand_over import leaves_disk_behind
 from snapkit.restore.sticky.markers import has_saved_data, uses_saved_directory
 from snapkit.snapshot import Snapshot
 
 #: `waiting`, `ready`: the restored allocation has no process, and lacks or has the data. `missing`, `arrived`: the same
-#: for the allocation that runs. `unknown`: none has started, or its client does not show its files.
-Progress: TypeAlias = Literal["waiting", "ready", "missing", "arrived", "unknown"]
+#: for the allocation that runs. `unknown`: none has started, or its client does not show its files. `stranded`: the
+#: restored allocation has completed, so it hands no disk to its replacement.
+Progress: TypeAlias = Literal["waiting", "ready", "missing", "arrived", "unknown", "stranded"]
 
 
 class Arrival(NamedTuple):
@@ -59,7 +61,7 @@ def _progress(client: Client, disk: SavedDisk, current: Sequence[Allocation]) ->
     nodes: dict[Progress, str] = {}
     for allocation in current:
         nodes[_progress_in(client, disk, allocation)] = allocation.node_name
-    best_first: Sequence[Progress] = ("arrived", "ready", "waiting", "unknown", "missing")
+    best_first: Sequence[Progress] = ("arrived", "ready", "waiting", "unknown", "missing", "stranded")
     for progress in best_first:
         if progress in nodes:
             return progress, nodes[progress]
@@ -67,6 +69,8 @@ def _progress(client: Client, disk: SavedDisk, current: Sequence[Allocation]) ->
 
 
 def _progress_in(client: Client, disk: SavedDisk, allocation: Allocation) -> Progress:
+    if allocation.id == disk.target and leaves_disk_behind(allocation):
+        return "stranded"
     has_data = None if allocation.sign == "silent" else has_saved_data(client, allocation.id, disk)
     if allocation.id == disk.target and allocation.state in ("lost", "failed", "unknown"):
         return "ready" if has_data else "waiting"
@@ -93,6 +97,10 @@ def arrival_findings(arrivals: Sequence[Arrival], record: DiskRecord, held: Coll
         elif arrival.progress == "waiting" and disk.target in held:
             problem = f"{disk.name} was not restarted, because its saved data was not found on {arrival.node}."
             advice = f"Put the data back, even if you did before. To start the job without it, {by_name}"
+            yield _finding(arrival, problem, advice, "error")
+        elif arrival.progress == "stranded" and disk.source not in record.waived:
+            problem = f"{disk.name} stays down, because its allocation has completed: a new one gets an EMPTY disk."
+            advice = f"To start it with that disk, {by_name}. Then load its data as in {RUNS_WITHOUT_DATA}"
             yield _finding(arrival, problem, advice, "error")
         elif arrival.progress == "unknown":
             problem = f"{disk.name} does not run, or its client does not show whether it has its saved data."

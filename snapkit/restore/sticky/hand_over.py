@@ -23,6 +23,11 @@ from snapkit.restore.sticky.disk_list import SavedDisk
 from snapkit.restore.sticky.markers import has_saved_data
 
 
+def leaves_disk_behind(dead: Allocation) -> bool:
+    """Whether its replacement would start empty. Nomad's service scheduler ignores an allocation that is complete."""
+    return dead.is_complete and dead.job_type == "service"
+
+
 class HandOver:
     """The saved disks of one repair."""
 
@@ -32,9 +37,9 @@ class HandOver:
         self._by_target = {disk.target: disk for disk in disks}
 
     def lacks_data(self, dead: Allocation) -> bool:
-        """Whether a disk was saved for an allocation, and is not seen in its directory."""
+        """Whether a disk was saved for an allocation, and is not seen in its directory, or would stay there."""
         disk = self._by_target.get(dead.id)
-        return disk is not None and not has_saved_data(self._client, dead.id, disk)
+        return disk is not None and (leaves_disk_behind(dead) or not has_saved_data(self._client, dead.id, disk))
 
     def keep_in_place(self, dead: Sequence[Allocation]) -> list[Allocation]:
         """Return the allocations whose data a stop would put at risk, and prepare them for a restart of their agents.

@@ -1,6 +1,7 @@
 """snapkit's checks of the saved disks, on a mock: before the upload, before a restart, and afterwards."""
 
 import math
+import time
 from dataclasses import replace
 
 import msgspec
@@ -12,7 +13,7 @@ from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.restore import PlanChangedError
-from snapkit.restore.state.removed_allocations import RemovedAllocations
+from snapkit.restore.state.removed_allocations import RemovedAllocations, wait_for_sticky_tasks
 from snapkit.restore.sticky.arrival import Arrival
 from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk, read_list
 from snapkit.restore.sticky.markers import SAVED, with_saves
@@ -483,3 +484,43 @@ def test_only_its_own_marker_shows_that_a_running_replica_has_its_data(recovery,
         put_back(cluster, cluster._place("db", DISK.name, "n1"))
     recovery.check()
     assert [arrival.progress for arrival in recovery.checked.arrivals] == [progress]
+
+
+# -- a rollback while the clients are still stopping tasks
+
+
+@pytest.mark.essential
+def test_a_completed_allocation_is_not_replaced_with_an_empty_disk_unless_its_job_is_named(saved):
+    put_back(saved.cluster)
+    saved.cluster.allocs[TARGET]["ClientStatus"] = "complete"
+    saved.check(FOLLOWS)
+    assert (saved.restarted, severities(saved)["db"]) == ({"cache"}, "error")
+    assert "EMPTY disk" in saved.findings("check.job-data")["job default/db"].message
+    assert not [path for _, path in saved.cluster.writes if "db" in path]
+    saved.check(FOLLOWS, named=["default/db"])
+    assert "db" in saved.restarted
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("is_saved", "stop_time", "waited"), [(True, 40, 40), (True, 900, 120), (False, 40, 0)])
+def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(is_saved, stop_time, waited, recovery):
+    recovery.lose("db", sticky=True)
+    recovery.upload()
+    if is_saved:
+        recovery.session.record_disks(DiskRecord((SavedDisk("default", "db.g[0]", "n0", TARGET),)))
+    recovery.journal.write("probe", "done", obeying=["n0"])
+    recovery.is_rollback = True
+    recovery.upload()
+    recovery.cluster.allocs.clear()  # The restore has removed it.
+    recovery.cluster.stopping_until["n0"] = stop_time
+    wait_for_sticky_tasks(recovery.session)
+    assert time.monotonic() == pytest.approx(waited, abs=2)
+
+
+def test_the_client_hears_of_a_completed_allocation_that_was_replaced(recovery):
+    """Otherwise, it would start the allocation at the next restart of its agent, beside the replacement."""
+    recovery.lose("web")
+    recovery.upload()
+    recovery.cluster.allocs["00000000-web"]["ClientStatus"] = "complete"
+    recovery.check(FOLLOWS)
+    assert ("PUT", "/v1/allocation/00000000-web/stop") in recovery.cluster.writes
