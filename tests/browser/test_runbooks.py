@@ -105,3 +105,37 @@ def test_without_objects_run_all_stops_at_the_line_to_paste(lab: Lab, browser: o
             wait_until_idle(page)
             assert '"output_type": "error"' not in saved(page)
             picture(page, "action-needed")
+
+
+def test_a_skipped_cell_is_on_the_screen_before_a_write(lab: Lab, browser: object) -> None:
+    def run_cell(page: Page, number: int) -> None:
+        page.evaluate("number => { window.jupyterapp.shell.currentWidget.content.activeCellIndex = number }", number)
+        page.evaluate("() => { window.jupyterapp.commands.execute('notebook:run-cell') }")
+
+    with snapkit.serve(FRIDAY) as cluster:
+        with snapkit.open(FRIDAY) as friday:
+            parameters = f"confirm = '{friday.meta.cluster_id[:8]}'"
+        parameters += f"\naddress, backup, work = '{cluster.address}', '{THURSDAY}', 'skipped-cell'"
+        parameters += f"\nimport os; os.environ['NOMAD_TOKEN'] = '{cluster.token}'"
+        with lab.page(browser, copy_of(lab, "recover-objects", "skipped", parameters, with_extension=True)) as page:
+            run_all_when_rendered(page)
+            expect(page.locator(PANEL).get_by_text("ACTION NEEDED").first).to_be_in_viewport()
+            wait_until_idle(page)
+            page.evaluate(
+                """added => {
+                    const cell = window.jupyterapp.shell.currentWidget.content.widgets[1].model.sharedModel
+                    cell.setSource(cell.getSource() + added)
+                }""",
+                "\naddress, objects = 'http://127.0.0.1:1', ['jobs/payments/*']",
+            )
+            for number in (1, 4, 6, 8, 10, 12):  # Cell 2 would read the new address.
+                run_cell(page, number)
+            prompt = page.locator(".jp-Stdin")
+            expect(prompt).to_contain_text("does NOT use your change of")
+            expect(prompt).to_be_in_viewport()
+            picture(page, "skipped-cell")
+            client = snapkit.Client(cluster.address, token=cluster.token)
+            with client.snapshot() as live:
+                assert "payments" not in live.jobs.index.get_level_values("Namespace")
+            prompt.locator("input").press("Enter")
+            wait_until_idle(page)
