@@ -87,6 +87,7 @@ def test_on_new_servers_a_prompt_implies_the_repair_that_spares_sticky_jobs(is_p
     session = mock.MagicMock(has_new_servers=True, dialog=TerminalDialog(may_offer=False))
     session.run.options = Options(raise_index=raise_index)
     session.done_since_upload.return_value = []
+    session.identify_state.return_value = "sent", None
     session.dialog.was_prompted = is_person
     steps = ("replace_state", "check_state", "wake_clients", "repair_jobs", "check_goal", "finish")
     mocks = {step: mock.MagicMock() for step in steps}

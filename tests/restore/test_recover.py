@@ -791,7 +791,7 @@ def restored(address: str, path: Path) -> tuple[Client, str]:
 def test_the_written_files_are_those_that_the_real_command_accepted(tmp_path: Path) -> None:
     files = write_files(FRIDAY, [one for one in every_object() if one[0] != "acl_tokens"], tmp_path / "files")
     commands = {one.command.replace(str(tmp_path), "") for one in files if not one.command.startswith("#")}
-    assert commands == set(recorded()["commands"])
+    assert {command.partition(" | awk ")[0] for command in commands} == set(recorded()["commands"])
 
 
 @pytest.mark.nomad

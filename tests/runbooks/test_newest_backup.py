@@ -160,6 +160,12 @@ def test_recover_names_an_unread_backup_with_a_name_of_its_own(cluster):
     assert "prod-2026-11-02.age. The snapshot is encrypted, and the identity does not decrypt it." in ran.err
 
 
+def test_a_backup_for_another_key_blocks_the_directory_but_not_a_file(cluster):
+    backups("nomad-2.snap.age")
+    assert "specify its file" in run("recover", "prod", "jobs/shop/web", "--to", "files").err
+    assert run("recover", "prod/nomad-1.snap.age", "jobs/shop/web", "--to", "files").status == 0
+
+
 @pytest.mark.parametrize(("first_time", "warns"), [(1_795_000_000_000, False), (1_895_000_000_000, True)])
 def test_recover_warns_of_a_backup_that_a_fast_clock_has_dated(first_time, warns):
     state = forge.state(samples.records("acl_policies", {"Name": "team", "Rules": ""}))

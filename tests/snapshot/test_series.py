@@ -95,7 +95,7 @@ def test_a_state_that_must_stay_in_memory_is_compressed_there(monkeypatch):
     make_large(monkeypatch)
     monkeypatch.delattr(tempfile, "TemporaryFile")
     with ExitStack() as stack:
-        first, _ = enter_series(stack, [io.BytesIO(path.read_bytes()) for path in WEEK[:2]], spill=False)
+        first, *_ = enter_series(stack, [io.BytesIO(path.read_bytes()) for path in WEEK[:3]], spill=False)
         assert first._whole is None
         assert first.records("jobs")
 
@@ -106,7 +106,7 @@ def test_a_state_that_must_stay_in_memory_is_expanded_there(monkeypatch):
     monkeypatch.setattr("snapkit.archive.spool.IN_MEMORY", 0)
     monkeypatch.delattr(tempfile, "TemporaryFile")
     with ExitStack() as stack:
-        first, _ = enter_series(stack, WEEK[:2], spill=False)
+        first, *_ = enter_series(stack, WEEK[:3], spill=False)
         assert b"".join(first.chunks()) == forge.state_of(WEEK[0].read_bytes())
 
 
@@ -115,7 +115,7 @@ def test_a_compressed_state_has_no_file_name(monkeypatch, tmp_path):
     make_large(monkeypatch)
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     with ExitStack() as stack:
-        enter_series(stack, WEEK[:2])
+        enter_series(stack, WEEK[:3])
         assert list(tmp_path.iterdir()) == []
 
 

@@ -93,5 +93,5 @@ def test_an_altered_or_truncated_audit_log_is_refused(tmp_path: Path) -> None:
 
 def test_a_server_with_older_entries_is_an_error(tmp_path: Path) -> None:
     append(log(1, 100), tmp_path / "audit.jsonl")
-    with pytest.raises(SnapshotError, match=r"ends at entry 50, and the audit log already covers 100"):
+    with pytest.raises(SnapshotError, match=r"ends at entry 50, and the audit log already covers 100.*another run"):
         append(log(1, 50), tmp_path / "audit.jsonl")
