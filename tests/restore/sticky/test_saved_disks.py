@@ -10,6 +10,7 @@ import pytest
 import snapkit
 from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.messages import CHECKS
+from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
 from snapkit.restore.planning.node_effects import DATA_LOST
 from snapkit.restore.restore import PlanChangedError
@@ -497,6 +498,8 @@ def test_a_completed_allocation_is_not_replaced_with_an_empty_disk_unless_its_jo
     assert (saved.restarted, severities(saved)["db"]) == ({"cache"}, "error")
     assert "EMPTY disk" in saved.findings("check.job-data")["job default/db"].message
     assert not [path for _, path in saved.cluster.writes if "db" in path]
+    [step] = [step for step in next_steps(saved.session, saved.checked) if step.job == ("default", "db")]
+    assert ("EMPTY disk" in step.text, step.command) == (True, ""), "a script must not run this step"
     saved.check(FOLLOWS, named=["default/db"])
     assert "db" in saved.restarted
 
