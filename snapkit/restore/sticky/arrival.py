@@ -100,7 +100,7 @@ def arrival_findings(arrivals: Sequence[Arrival], record: DiskRecord, held: Coll
             yield _finding(arrival, problem, advice, "error")
         elif arrival.progress == "stranded" and disk.source not in record.waived:
             problem = f"{disk.name} stays down, because its allocation has completed: a new one gets an EMPTY disk."
-            advice = f"To accept that, {by_name}. Then load its data as in {RUNS_WITHOUT_DATA}"
+            advice = f"To start it with an empty disk, {by_name}. Then load its data as in {RUNS_WITHOUT_DATA}"
             yield _finding(arrival, problem, advice, "error")
         elif arrival.progress == "unknown":
             problem = f"{disk.name} does not run, or its client does not show whether it has its saved data."
