@@ -128,7 +128,7 @@ class WebUILink(str):
         if base_url is None:
             return (
                 f'<a href="{html.escape(self)}" target="_blank">{html.escape(self)}</a>'
-                "<p>Open this link within ten minutes, on the machine that runs the kernel. To show the web UI here, "
+                "<p>Open this link on the machine that runs the kernel, within ten minutes. To show the web UI here, "
                 "JupyterLab needs this version of snapkit in the environment of the Jupyter server too.</p>"
             )
         address = html.escape(self.through_jupyter(base_url))
