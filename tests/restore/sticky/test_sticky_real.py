@@ -196,8 +196,9 @@ def test_a_sticky_system_job_keeps_its_data_between_slow_steps(tmp_path, monkeyp
         until(lambda: {stub["ClientStatus"] for stub in site.client.get("/v1/allocations").value} == {"complete"})
         wait_for_last_reports(site.client, tmp_path)
         run("restore", "night.snap", "--plan", "-o", "plan.json")
-        steps = json.loads(site.apply("--restart-lost", "--json").out)["NextSteps"]
-        assert any("/gc?" in step["Command"] for step in steps), steps
+        outcome = site.apply("--restart-lost", "--json").out
+        steps = json.loads(outcome)["NextSteps"]
+        assert any("/gc?" in step["Command"] for step in steps), f"{outcome}{site.client.get('/v1/allocations').value}"
 
         on_node = os.environ | {"DATA_DIR": str(site.nodes["one"].data), "SAVE_DIR": str(tmp_path)}
         for step in steps[:-1]:
