@@ -283,7 +283,6 @@ ANSWERS = [
 
 
 def by_command(subject, words):
-
     ran = run(*subject.words, *shlex.split(words))
     assert "Traceback" not in ran.err
     if subject.effect is not None:
@@ -334,9 +333,25 @@ def test_a_key_that_is_also_a_path_stays_a_path_with_a_warning():
         snapkit.who_could(samples.archive({"variables": variables}), "read", path="shop/db")
 
 
+@pytest.mark.essential
 def test_an_empty_namespace_does_not_search_the_whole_log():
     ran = run("search", FRIDAY, "alice", "--log", SERVER, "-n", "", "--reveal")
     assert (ran.status, ran.out) == (2, "")
+
+
+@pytest.mark.essential
+def test_an_empty_namespace_reveals_nothing():
+    with snapkit.open(FRIDAY) as snapshot:
+        assert snapshot.search("web", namespace="", reveal=True).empty
+
+
+@pytest.mark.essential
+def test_an_invalid_wait_is_refused_before_the_upload(serve):
+    client = serve(THURSDAY)
+    client.put("/v1/var/later", {"Items": {"value": "new"}})
+    with pytest.raises(SnapshotError, match="The parameter wait"):
+        client.restore(THURSDAY, wait="30s")
+    assert client.find("/v1/var/later")
 
 
 def test_a_mask_selects_the_objects_of_its_rows():

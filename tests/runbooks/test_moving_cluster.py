@@ -122,6 +122,16 @@ def test_a_backup_that_was_replaced_after_it_was_chosen_stops_the_run(kind, step
         getattr(run, step)()
 
 
+@pytest.mark.essential
+def test_a_backup_that_is_replaced_during_the_plan_stops_the_run(client, monkeypatch):
+    shutil.copy("monday.snap", "latest.snap")
+    run = chosen(snapkit.RestoreCluster, client, "latest.snap")
+    replace_file = lambda *_: Path("tuesday.snap").replace("latest.snap")  # noqa: E731
+    monkeypatch.setattr("snapkit.runbooks.restore_cluster.require_no_held_jobs", replace_file)
+    with pytest.raises(StepFailedError, match="was replaced by another backup"):
+        run.plan()
+
+
 def test_a_voter_whose_report_never_changes_is_silent(monkeypatch):
     contacts = iter(range(1000))
 

@@ -15,6 +15,7 @@ from snapkit.restore.dialog import Dialog
 from snapkit.restore.journal import read
 from snapkit.restore.planning import preflight
 from snapkit.restore.restore import ConfirmationError, PlanChangedError
+from snapkit.restore.state import rollback
 from snapkit.restore.state.lost_writes import with_short_losses
 from tests.cli import run
 from tests.conftest import path_of
@@ -100,6 +101,14 @@ def test_unfinished_runs_that_were_dispatched_after_the_plan_share_one_finding(r
     [loss] = losses(runs.apply(plan=plan))
     assert loss.startswith("newly dispatched jobs: The restore purged 25 that had not finished: default/work/dispatch-")
     assert early not in loss
+
+
+@pytest.mark.essential
+def test_a_rollback_saves_the_state_after_its_wait_for_sticky_tasks(runs, monkeypatch):
+    runs.apply()
+    monkeypatch.setattr(rollback, "wait_for_sticky_tasks", lambda session: write(runs.client, "during-the-wait"))
+    [loss] = losses(rolled_back(runs, lambda: None))
+    assert "default/during-the-wait" in loss
 
 
 # -- another restore during the last waits

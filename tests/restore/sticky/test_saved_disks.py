@@ -9,6 +9,7 @@ import pytest
 
 import snapkit
 from snapkit.client.cluster_errors import ServerError
+from snapkit.restore.clients import dead_allocations
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.planning.job_effect import JobEffect, StickyDisk
@@ -505,6 +506,28 @@ def test_a_completed_allocation_is_not_replaced_with_an_empty_disk_unless_its_jo
 
 
 @pytest.mark.essential
+@pytest.mark.parametrize(("completes", "stopped"), [("before", []), ("during", ["00000001-db"])])
+def test_the_repair_of_another_replica_never_stops_the_completed_one(completes, stopped, recovery, monkeypatch):
+    recovery.release("db", ["n0", "n0"], sticky=True)
+    recovery.upload()
+    recovery.session.record_disks(DiskRecord((DISK,)))
+    cluster = recovery.cluster
+    put_back(cluster)
+
+    def complete():
+        cluster.allocs[TARGET]["ClientStatus"] = "complete"
+
+    if completes == "before":
+        complete()
+    else:
+        cluster.ended.remove(TARGET)
+        replace_all = dead_allocations.replace_allocations
+        monkeypatch.setattr(dead_allocations, "replace_allocations", lambda *a: (replace_all(*a), complete())[0])
+    recovery.check(FOLLOWS)
+    assert [path.split("/")[3] for _, path in cluster.writes if path.endswith("-db/stop")] == stopped
+
+
+@pytest.mark.essential
 @pytest.mark.parametrize(("is_saved", "stop_time", "waited"), [(True, 40, 40), (True, 900, 120), (False, 40, 0)])
 def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(is_saved, stop_time, waited, recovery):
     recovery.lose("db", sticky=True)
@@ -520,6 +543,7 @@ def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(is_saved
     assert time.monotonic() == pytest.approx(waited, abs=2)
 
 
+@pytest.mark.essential
 def test_the_client_hears_of_a_completed_allocation_that_was_replaced(recovery):
     """Otherwise, it would start the allocation at the next restart of its agent, beside the replacement."""
     recovery.lose("web")
