@@ -22,6 +22,7 @@ import pytest
 import snapkit
 from snapkit import SnapshotError
 from snapkit._internal.source_notes import SeriesWarning
+from snapkit._internal.typed_times import timestamp_of
 from snapkit.analysis import log as raft_log
 from snapkit.analysis.timeline import select
 from tests.cli import run
@@ -342,6 +343,7 @@ def test_an_empty_namespace_does_not_search_the_whole_log():
 @pytest.mark.essential
 def test_an_empty_namespace_reveals_nothing():
     with snapkit.open(FRIDAY) as snapshot:
+        assert not snapshot.search("web", namespace="*", reveal=True).empty
         assert snapshot.search("web", namespace="", reveal=True).empty
 
 
@@ -352,6 +354,11 @@ def test_an_invalid_wait_is_refused_before_the_upload(serve):
     with pytest.raises(SnapshotError, match="The parameter wait"):
         client.restore(THURSDAY, wait="30s")
     assert client.find("/v1/var/later")
+
+
+@pytest.mark.parametrize("text", ["05/01/2027", "05-01-2027"])
+def test_a_date_with_slashes_or_hyphens_is_read_month_first(text):
+    assert timestamp_of(text) == datetime(2027, 5, 1, tzinfo=UTC)
 
 
 def test_a_mask_selects_the_objects_of_its_rows():
