@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -23,7 +24,14 @@ from snapkit import archive
 from snapkit._compat import with_old_arguments
 from snapkit._internal.display.dates import format_iso
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.files import path_exists, path_is_dir, path_is_file, read_errors, relative_path
+from snapkit._internal.files import (
+    is_file_descriptor,
+    path_exists,
+    path_is_dir,
+    path_is_file,
+    read_errors,
+    relative_path,
+)
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import (
     SHA256,
@@ -37,6 +45,7 @@ from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.time_units import SECOND
 from snapkit.archive.age_encryption import IDENTITY_ERRORS
 from snapkit.archive.data_directory import find_data_directory
+from snapkit.archive.raft_snapshots import newest_copy
 from snapkit.checks import evidence_folder
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Report, Severity
@@ -45,6 +54,7 @@ from snapkit.version import __version__
 TIMEOUT = 60.0  # seconds to wait for another writer
 LOG = "evidence.jsonl"  # the name of the log in a directory
 SIGNATURES = "*.json.sig"  # of `verify --sign-key`, which is deprecated
+_IN_MEMORY = re.compile(r"[\d,]+ bytes in memory")  # such a source has no place at which it could change
 
 #: The libraries that read and check archives. Their versions are recorded.
 LIBRARIES = ("cramjam", "fastcrc", "fsspec", "isal", "msgpack", "msgspec", "numpy", "pandas", "pyarrow")
@@ -64,9 +74,10 @@ class EvidenceProblem:
     Attributes:
         kind: `entry-altered`, `entry-missing`, `copy-missing` or `anchor-missing` for the evidence itself;
             `file-altered`, `file-missing`, `file-unreadable` or `file-replaced` (altered, and verified again since) for
-            a file that was verified; `signature-unchecked` for signatures that the first release wrote.
+            a file that was verified; `file-unchecked` for a URL, a pipe or standard input, which is not read again;
+            `signature-unchecked` for signatures that the first release wrote.
         severity: `error`: the evidence or a file was altered, or a file can't be found or read. `warning`: a file was
-            replaced, and verified again.
+            replaced and verified again, or something was not checked.
         place: The line of the evidence, or the file that was verified.
         message: What happened, as a sentence.
     """
@@ -192,12 +203,14 @@ def _source(report: Report, log: Path) -> dict[str, Any]:
 def _describe_files(path: Path, report: Report) -> list[dict[str, Any]]:
     """Return the files of a source. Raise SourceError if their content changed after verification."""
     if path_is_dir(path):
+        if report.server is not None and newest_copy(path)[0] is None:  # A young server has only its Raft log.
+            return list(_describe_log(path))
         copy, _ = archive.find_raft_snapshot(path)
         meta, state = (describe_file(copy / name) for name in (archive.META, archive.STATE))
         if any(member.name == archive.STATE and member.sha256 != state["sha256"] for member in report.members):
             raise _changed(report.source)
         return [meta, state, *_describe_log(path)]
-    if not path_is_file(path):
+    if not path_is_file(path) or is_file_descriptor(path):
         return []
     file = describe_file(path)
     _require_same_members(path, report)
@@ -268,6 +281,7 @@ def check(
     """Find changes to the evidence, and to the files that were verified.
 
     If the evidence was moved or copied together with the files, the files at the new location are checked.
+    Only local files are read again. A URL, a pipe or standard input gets the warning `file-unchecked`.
 
     Args:
         path: The evidence file, or its directory. Evidence of the first release is a directory.
@@ -354,12 +368,17 @@ class _RecordedFile:
 
 
 class _RecordedSource(TypedDict):
+    source: str
     files: list[_RecordedFile]
 
 
 def _check_files(chain: Chain, place: str, folder: Path) -> Iterator[EvidenceProblem]:
-    """Find verified files that have changed since, and entries that snapkit did not write."""
+    """Find verified files that have changed since or can't be checked, and entries that snapkit did not write.
+
+    A URL is never requested: the log lacks its credentials and version, and may come from a stranger.
+    """
     recorded: dict[str, dict[int, _RecordedFile]] = {}  # path -> number of an entry -> the file as it was then
+    unchecked: dict[str, int] = {}  # a source without a local file -> the number of its newest entry
     for line in chain.lines:
         try:
             sources = msgspec.convert(line.get("sources"), list[_RecordedSource])
@@ -368,10 +387,17 @@ def _check_files(chain: Chain, place: str, folder: Path) -> Iterator[EvidencePro
                 "entry-altered", "error", place, f"Entry {line['number']} was not written by snapkit."
             )
             continue
-        for file in (file for source in sources for file in source["files"]):
-            recorded.setdefault(file.path, {})[line["number"]] = file
+        for source in sources:
+            files = [file for file in source["files"] if not is_file_descriptor(file.path)]  # recorded up to 0.17.0
+            for file in files:
+                recorded.setdefault(file.path, {})[line["number"]] = file
+            if not files and not _IN_MEMORY.fullmatch(source["source"]):
+                unchecked[source["source"]] = line["number"]
     for entries in recorded.values():
         yield from _check_file(entries, folder)
+    for name, number in unchecked.items():
+        message = f"It was not checked for changes, because entry {number} has no local file for it."
+        yield EvidenceProblem("file-unchecked", "warning", name, f"{message} Save it as a file, and record that file.")
 
 
 def _check_file(entries: Mapping[int, _RecordedFile], folder: Path) -> Iterator[EvidenceProblem]:

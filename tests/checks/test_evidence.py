@@ -20,10 +20,11 @@ import pytest
 from snapkit import archive
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import GENESIS, ChainError, ChainWriter, canonical, copy_of_newest
-from snapkit.checks import evidence
+from snapkit.checks import evidence, verify
 from snapkit.checks.evidence import EvidenceEntry, check, record
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding, Report
+from tests.client.raw import http, listening
 from tests.conftest import DATA, path_of
 
 NOW = datetime(2026, 11, 24, 8, 0, tzinfo=UTC)
@@ -136,7 +137,46 @@ def test_a_change_to_the_raft_log_of_a_data_directory_is_detected(log: Path, tmp
 def test_other_files_and_streams_are_recorded_too(log: Path, tmp_path: Path) -> None:
     (tmp_path / "page.html").write_bytes(b"<html>")
     add(log, Report(str(tmp_path / "page.html"), FINDINGS), Report("<stdin>", ()), Report("9 bytes in memory", ()))
+    assert [(problem.kind, problem.place) for problem in check(log)[0]] == [("file-unchecked", "<stdin>")]
+
+
+@pytest.mark.essential
+def test_a_url_gets_one_warning_and_is_not_requested_again(log: Path) -> None:
+    with listening(http(b"")) as server:
+        for number in range(2):
+            add(log, Report(f"{server.address}/nomad.snap", ()), number=number)
+        [problem], _ = check(log)
+        assert server.heard == []
+    assert (problem.kind, problem.severity, problem.place) == (
+        "file-unchecked",
+        "warning",
+        f"{server.address}/nomad.snap",
+    )
+    assert "not checked for changes, because entry 2 has no local file" in problem.message
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no /dev/fd")
+@pytest.mark.parametrize("is_old_entry", [False, True])
+def test_redirected_input_is_not_accused(log: Path, snap: Path, is_old_entry: bool, monkeypatch) -> None:
+    """`verify /dev/stdin < FILE` reads a regular file, but the next process has another one under that name."""
+    with snap.open("rb") as file, monkeypatch.context() as patch:
+        if is_old_entry:
+            patch.setattr(evidence, "is_file_descriptor", lambda _: False)
+        add(log, Report(f"/dev/fd/{file.fileno()}", ()))
+    assert len(entries(log)[0]["sources"][0]["files"]) == is_old_entry
+    assert kinds(log) == ["file-unchecked"]
+
+
+@pytest.mark.essential
+def test_a_server_without_a_raft_snapshot_is_recorded(log: Path, tmp_path: Path) -> None:
+    server = tmp_path / "copy" / "server"
+    shutil.copytree(DATA / "who-did-it" / "server", server, ignore=shutil.ignore_patterns("snapshots"))
+    add(log, verify(server))
+    assert [Path(file["path"]).name for file in entries(log)[0]["sources"][0]["files"]] == ["raft.db"]
     assert kinds(log) == []
+    with (server / "raft" / "raft.db").open("ab") as file:
+        file.write(b"\0")
+    assert kinds(log) == ["file-altered"]
 
 
 def test_a_file_that_changed_after_the_check_is_refused(log: Path, snap: Path) -> None:

@@ -331,7 +331,7 @@ def test_evidence_is_recorded_and_checked(made: Any, tmp_path: Path) -> None:
     assert entry["arguments"]["files"] == [str(snap), "note"]
     assert [source["report"]["ok"] for source in entry["sources"]] == [False, True]
     text = output_of("verify", "--check-evidence", log)
-    assert text == f"{log}: intact; newest entry 1, SHA-256 {digest}\n"
+    assert text.startswith(f"{log}: intact; newest entry 1, SHA-256 {digest}\nwarning: file-unchecked: note: ")
     assert output_of("verify", "--check-evidence", log, "--anchor", digest) == text
     snap.write_bytes(b"y")
     ran = run("verify", "--check-evidence", log)
@@ -345,7 +345,16 @@ def test_evidence_is_recorded_and_checked(made: Any, tmp_path: Path) -> None:
     ran = run("verify", "--check-evidence", log, "--json")
     data = json.loads(ran.out)
     assert (ran.status, data["schema"], data["intact"]) == (1, "snapkit.evidence-check/1", False)
-    assert [problem["kind"] for problem in data["problems"]] == ["entry-altered", "file-missing"]
+    assert [problem["kind"] for problem in data["problems"]] == ["entry-altered", "file-missing", "file-unchecked"]
+
+
+@pytest.mark.essential
+def test_fail_on_reveals_a_source_that_the_evidence_check_cannot_read_again(tmp_path: Path) -> None:
+    log = tmp_path / "evidence.jsonl"
+    assert run("verify", "-", "--evidence", log, stdin=path_of("v2.0.5/monday").read_bytes()).status == 0
+    ran = run("verify", "--check-evidence", log)
+    assert (ran.status, "warning: file-unchecked: " in ran.out) == (0, True)
+    assert run("verify", "--check-evidence", log, "--fail-on", "warning").status == 1
 
 
 @pytest.mark.parametrize("options", [[], ["--json"], ["--format", "junit"]])

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 import shutil
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -12,7 +15,8 @@ import pytest
 import snapkit
 from snapkit._internal.hash_chain import GENESIS, canonical, digest
 from snapkit.errors import SnapshotError
-from snapkit.investigate.case import Mark
+from snapkit.investigate.case import Examined, Mark
+from tests.cli import run
 
 from ..conftest import path_of
 
@@ -109,6 +113,55 @@ def test_a_changed_snapshot_is_detected(tmp_path: Path, evidence: Path) -> None:
         with pytest.raises(SnapshotError, match="The file changed since it was opened"):
             case.add(snapshot, "jobs", "shop", "web")
     assert len(case.entries) == 1
+
+
+def statuses(case):
+    """Return the hash, the status and the entries in each row of the page's table of snapshots."""
+    table = case.to_html().partition("<h2>Snapshots</h2>")[2]
+    rows = [re.findall("<td.*?>(.*?)</td>", row) for row in table.split("<tr")]
+    return [tuple(re.sub("<.*?>", "", cell) for cell in row[2:]) for row in rows if row]
+
+
+@pytest.mark.essential
+def test_a_case_keeps_the_hash_that_each_entry_was_made_from(tmp_path: Path, evidence: Path) -> None:
+    case = snapkit.Case(tmp_path / "case.jsonl")
+    hashes = []
+    for day in ("monday", "monday", "friday"):
+        shutil.copy(path_of(f"v2.0.5/{day}"), evidence)
+        hashes.append(digest(evidence.read_bytes()))
+        assert run("case", case.path, evidence, "namespaces", "default").status == 0  # as every night
+    assert statuses(case) == [(hashes[0], "replaced", "1, 2"), (hashes[2], "unchanged", "3")]
+    assert case.to_text().splitlines()[1::2] == [f"   {evidence} (replaced since this entry)"] * 2 + [f"   {evidence}"]
+    assert case.to_html().count("(replaced since this entry)") == 2
+
+    shutil.copy(path_of("v2.0.5/tuesday"), evidence)
+    assert statuses(case) == [(hashes[0], "replaced", "1, 2"), (hashes[2], "ALTERED", "3")]
+    assert run("case", case.path).status == 1
+    evidence.unlink()
+    assert statuses(case)[1] == (hashes[2], "missing", "3")
+
+
+@pytest.mark.essential
+def test_a_case_says_that_it_does_not_check_a_url(tmp_path: Path) -> None:
+    case = snapkit.Case(tmp_path / "case.jsonl")
+    for snapshot_id in ("2-10-1795471760000", "2-20-1795558160000"):
+        case.mark(Mark("x", {}, [Examined("s3://backups/nomad.snap", snapshot_id)]))
+    assert case.to_text().count("s3://backups/nomad.snap (not checked for changes") == 2
+    assert statuses(case) == [("unknown", "not checked", "1"), ("unknown", "not checked", "2")]
+    assert case.altered() == []
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no named pipes in the file system")
+def test_a_pipe_is_neither_read_again_nor_accused(tmp_path: Path, evidence: Path) -> None:
+    case = snapkit.Case(tmp_path / "case.jsonl")
+    os.mkfifo(pipe := evidence.with_name("pipe"))
+    with evidence.open("rb") as file:
+        case.mark(Mark("x", {}, [Examined(str(pipe), ""), Examined(f"/dev/fd/{file.fileno()}", "")]))
+    assert [file["path"] for file in case.entries[0]["snapshots"]] == ["", ""]
+
+    old = {"source": "/dev/fd/63", "id": "", "taken": "", "path": "/dev/fd/63", "sha256": digest(b"")}  # of 0.17.0
+    case.path.write_bytes(canonical(case.entries[0] | {"snapshots": [old]}))
+    assert (case.altered(), statuses(case)[0][1]) == ([], "not checked")
 
 
 def test_an_altered_case_file_is_refused(tmp_path: Path) -> None:
