@@ -169,7 +169,7 @@ def _highest(subject: CheckInput, table: str) -> int:
 _OTHER_INDEX_ROW = {"node_pools": "nodes", "root_keys": "root_key_meta"}
 
 
-@check("state.index-table", _INDEX_TABLE)
+@check("state.index-table", {**_INDEX_TABLE, "jobs": ("JobModifyIndex",)})
 def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     last = _last_indexes(subject)
     if not last:
@@ -178,6 +178,9 @@ def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
         if _is_redacted(subject, table):
             continue
         highest = _highest(subject, table)
+        # `nomad job tag` raises a job's ModifyIndex and the row job_version, but not its JobModifyIndex or this row.
+        if table == "jobs" and highest <= last.get("job_version", 0):
+            highest = max(filter(None, subject.column(table, "JobModifyIndex")), default=0)
         if highest > max(last.get(row, 0), last.get(_OTHER_INDEX_ROW.get(table, row), 0)):
             yield (
                 f"table indexes, {row}",
@@ -191,6 +194,8 @@ def _rises_without_deletion(subject: CheckInput, table: str, last: Mapping[str, 
         return True
     if table == "evals":  # That deletion also completes the pending evaluations, which keep their ModifyIndex.
         return last.get("evals") == last.get("scaling_event")
+    if table == "root_key_meta":  # From 1.9 on, a server moves these records to root_keys.
+        return subject.has("root_keys")
     if table == "job_summaries":  # `nomad system reconcile summaries` raises it, even if there is no job.
         return not subject.has("jobs") and last.get("job_summary") != last.get("jobs")
     return False

@@ -64,3 +64,45 @@ def test_after_a_purge_only_the_tables_of_the_job_have_a_note(each_release, tmp_
             client.delete("job/once", purge="true")
             saved = client.save(tmp_path / "purged.snap", overwrite=True)
             assert deletions(saved.path) == {"jobs", "job_summaries", "job_versions"}
+
+
+def index_warnings(source):
+    return [finding.place for finding in snapkit.verify(source).finding_list if finding.check == "state.index-table"]
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("jobs_row", "versions_row", "is_accused"),
+    [(31, 34, False), (31, 36, False), (30, 34, True), (31, 31, True)],
+    ids=["tagged", "an older version tagged later", "the row was lowered", "no tag explains the index"],
+)
+def test_only_a_tag_explains_a_job_above_its_index_row(jobs_row, versions_row, is_accused):
+    job = {"Namespace": "default", "ID": "web", "CreateIndex": 31, "JobModifyIndex": 31, "ModifyIndex": 34}
+    rows = [{"Key": "jobs", "Value": jobs_row}, {"Key": "job_version", "Value": versions_row}]
+    archive = samples.archive({"jobs": [job], "indexes": rows})
+    assert index_warnings(archive) == ["table indexes, jobs"] * is_accused
+
+
+@pytest.mark.parametrize(("has_moved_keys", "expected"), [(True, set()), (False, {"root_key_meta"})])
+def test_root_keys_that_an_upgrade_has_moved_are_not_called_deleted(has_moved_keys, expected):
+    keys = [{"KeyID": "k", "CreateIndex": 9, "ModifyIndex": 9}] * has_moved_keys
+    archive = samples.archive({"root_keys": keys, "indexes": [{"Key": "root_key_meta", "Value": 9}]})
+    assert deletions(archive) == expected
+
+
+@pytest.mark.nomad
+def test_a_backup_after_a_job_tag_has_no_warning(each_release, tmp_path):
+    task = {"Name": "task", "Driver": "raw_exec", "Config": {"command": "true"}}
+    job = {"ID": "web", "Datacenters": ["dc1"], "TaskGroups": [{"Name": "group", "Tasks": [task]}]}
+    with agents.servers(tmp_path, 1) as [server]:
+        client = snapkit.Client(server.address, token=agents.bootstrap(server.address))
+        client.put("operator/scheduler/configuration", {"PauseEvalBroker": True})  # so that only the tags write
+        for priority in (50, 60):
+            client.put("jobs", {"Job": job | {"Priority": priority}})
+        if "VersionTag" not in client.get("job/web").value:
+            pytest.skip("Version tags need Nomad 1.9")
+        for name, version in (("new", 1), ("old", 0)):
+            client.put(f"job/web/versions/{name}/tag", {"Version": version})
+            assert index_warnings(client.save(tmp_path / f"{name}.snap").path) == []
+        client.delete("job/web/versions/new/tag")
+        assert index_warnings(client.save(tmp_path / "unset.snap").path) == []

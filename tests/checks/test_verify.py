@@ -33,7 +33,7 @@ from snapkit.findings import Report
 from snapkit.snapshot.edit import edited
 from snapkit.snapshot.salvage import write_salvaged
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, ROOT, path_of
-from tests.support import forge, samples
+from tests.support import damage, forge, samples
 
 FRIDAY = path_of("v2.0.5/friday")
 
@@ -242,6 +242,13 @@ def test_against_detects_another_cluster_and_an_older_state() -> None:
     assert "archive.against" not in {f.check for f in verify(friday, against=monday).finding_list}
     assert "archive.against" in {f.check for f in verify(monday, against=friday).finding_list}
     assert "archive.against" in {f.check for f in verify(friday, against=path_of("v1.8.4/monday")).finding_list}
+
+
+@pytest.mark.essential
+def test_against_accepts_the_lower_term_of_new_servers() -> None:
+    before = damage.meta(Term=9)(path_of("v2.0.5/monday").read_bytes())
+    assert "archive.against" not in {f.check for f in verify(FRIDAY, against=before).finding_list}
+    assert "archive.against" in {f.check for f in verify(before, against=FRIDAY).finding_list}
 
 
 def test_an_open_snapshot_given_as_against_stays_open() -> None:
