@@ -257,3 +257,12 @@ def test_each_release_is_believed_at_once(tmp_path, each_release):
             assert client.find(path)
             client.delete(path, purge="true")
             assert client.find(path) is None
+
+
+@pytest.mark.parametrize(("status", "body"), [(401, "Unauthorized"), (403, "Forbidden")])
+def test_the_socket_of_a_task_is_not_taken_for_a_proxy(status, body):
+    request = "GET /v1/operator/snapshot"
+    error = cluster_errors.response_error(status, body, body, request, "unix:///alloc/t/secrets/api.sock")
+    assert isinstance(error, cluster_errors.PermissionDeniedError)
+    assert ("NOMAD_TOKEN" in error.advice, "proxy" in str(error)) == (True, False)
+    assert "proxy" in str(cluster_errors.response_error(status, body, body, request, "https://nomad.example"))

@@ -145,7 +145,8 @@ def write(client: Client, obj: ApiObject, live: Object | None, live_index: int) 
             response = client.put(_path("variables", obj.target[1]), body, accept=(409,), **query)
             if response.status == 409:
                 message = "Someone else has written or locked the variable"
-                raise ServerError(message, client.address, "Run this again", response.status)
+                advice = "Run this again. If the variable is locked, first wait until its holder has released the lock"
+                raise ServerError(message, client.address, advice, response.status)
             return response
         case "acl_roles" | "acl_binding_rules" if live is not None:
             return client.put(path.format(quote(live["ID"], safe="")), body | {"ID": live["ID"]})
