@@ -77,7 +77,7 @@ class TerminalDialog(Dialog):
             names = short_names(offer.with_static_ports, len(offer.with_static_ports))
             echo(f"Because of static ports, {names} may stay down until you restart agents.", err=True)
             if offer.is_data_first:
-                echo("Restart no agent before you have done the steps for the sticky jobs.", err=True)
+                echo("Don't restart any agent before you have done the steps for the sticky jobs.", err=True)
         count = len(offer.down) + len(offer.stopped)
         question = f"Restart these {count:,}? That deletes their old logs."
         if count == 1:

@@ -12,7 +12,7 @@ from snapkit.cli.output import echo, print_json, warnings_as_notes
 from snapkit.errors import SnapshotError
 
 
-@app.subcommand("fetch -o snapshot.tgz", name="fetch", short_help="Download a snapshot from a cluster, as save does.")
+@app.subcommand("fetch -o snapshot.tgz", name="fetch", short_help="Download a snapshot from a cluster, and verify it.")
 @app.subcommand("save", "save backups/friday.snap", "save --encrypt-to age1… backups")
 def save(
     ctx: typer.Context,

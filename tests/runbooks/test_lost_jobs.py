@@ -68,7 +68,7 @@ def test_running_jobs_need_no_wait(run, cluster):
 @pytest.mark.parametrize(("lost", "route"), [(WEB, "with the runbook restore-cluster"), (DB, "on EMPTY servers")])
 def test_a_lost_allocation_stops_the_run(run, cluster, lost, route):
     cluster.ended.add(lost)
-    with pytest.raises(StepFailedError, match=f"of default/{lost[9:]} as running.*Restart no agent.*{route}"):
+    with pytest.raises(StepFailedError, match=f"of default/{lost[9:]} as running.*Don't restart any agent.*{route}"):
         run.check()
     assert cluster.writes == []
 

@@ -18,7 +18,7 @@ from tests.support.agents import until
 
 PATIENCE = 120  # seconds that a check or a step may wait on a busy machine
 CALL = re.compile(r"`(cluster\.\w+\([^`]*\))` in section 3 of the notebook game-day")
-_PROHIBITIONS = re.compile(r"(and not|Run no) `systemctl`")
+_PROHIBITIONS = re.compile(r"(and not|Don't run) `systemctl`")
 _ON_A_REAL_MACHINE = re.compile(
     r"systemctl|systemd|journalctl|\b(ssh|sudo|kill|chown|mv) |/(opt|etc)/nomad"
     r"|\$\{?DATA_DIR|procedures\.md|\(464[67]\)"

@@ -69,7 +69,7 @@ def test_the_copies_have_the_parameters_and_no_outputs(copies, given):
 @pytest.mark.parametrize("name", CHOICES)
 def test_the_text_of_a_copy_fits_the_practice_cluster(copies, name):
     text = markdown(copies[name])
-    assert "Run no `systemctl`" in copies[name].cells[0].source
+    assert "Don't run `systemctl`" in copies[name].cells[0].source
     assert_fits_the_practice_cluster(text)
     assert {target.removesuffix(".ipynb") for target in re.findall(r"\]\((.*?)\)", text)} <= set(CHOICES)
 

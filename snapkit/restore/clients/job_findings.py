@@ -301,8 +301,8 @@ def _stopped_allocation_findings(workloads: Workloads) -> Iterator[Finding]:
     if others := [stopped for stopped in workloads.leftovers if stopped.node_name not in restarted]:
         nodes = listed(sorted({stopped.node_name for stopped in others}), MAX_LISTED)
         message = (
-            f"Nomad still lists {counted(len(others), 'stopped allocation')} as running, and reserves their ports and "
-            f"memory until you restart the Nomad agent of {nodes}."
+            f"Nomad still lists {counted(len(others), 'stopped allocation')} as running. The ports and memory stay "
+            f"reserved until you restart the Nomad agent of {nodes}."
         )
         yield CHECKS[STILL_RESERVED].finding("the clients", message)
 

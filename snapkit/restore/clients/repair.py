@@ -101,7 +101,7 @@ class Repairer:
             timeout: Seconds to wait for the jobs.
             ignoring: The IDs of nodes that ignore the scheduler. Replacements start when their agents are restarted.
             awaits_data: Whether the operator has had no chance yet to put the saved sticky data back.
-            only: Restart no jobs but these.
+            only: Restart only these jobs.
             hands_over: Also replace sticky allocations with static ports. Someone has to restart their agents soon.
             no_hand_over: The jobs for which that is left to a later repair.
         """

@@ -74,7 +74,7 @@ def _finding(renewal: Renewal, *, is_gone: bool) -> Finding:
 
 def _renewal_step(renewals: Mapping[str, Renewal]) -> OperatorStep:
     names = [renewal.name for renewal in renewals.values()]
-    sentences = [f"RESTART NO SERVER yet: it may then reject {listed(names, MAX_LISTED)}."]
+    sentences = [f"DON'T RESTART ANY SERVER yet: it may then reject {listed(names, MAX_LISTED)}."]
     if unreachable := [renewal.name for renewal in renewals.values() if renewal.state == "unreachable"]:
         sentences.append(f"First make sure that the agent of {listed(unreachable, MAX_LISTED)} runs and is connected.")
     sentences.append(f"Renew the node identities with this command, and then {remedy('check_again')}.")

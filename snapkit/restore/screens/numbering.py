@@ -64,7 +64,7 @@ def _way_back() -> Iterator[Line]:
 
 def steps_on_new_servers(plan: PlanContent, checked: CheckedDisks, *, raise_index: bool = False) -> Iterator[Line]:
     """Yield the steps for the plan's screen."""
-    yield Line("RESTART NO AGENT yet: a restart deletes the data of the tasks on its node.")
+    yield Line("DON'T RESTART ANY AGENT yet: a restart deletes the data of the tasks on its node.")
     has_script = any(job.possible_disks or job.disks for job in plan.jobs)
     if has_script:
         yield Line(f"{STICKY_LIMIT}.")

@@ -64,7 +64,7 @@ def follow_ups(incident: Incident, plan: WayBack, work: Path) -> list[str]:
     if path_exists(tokens_file):
         task = f"Give the new tokens in `{tokens_file}` to their owners, and delete the file."
         if not incident.may_store_secrets:
-            task += " Put none of them into a variable or a job yet."
+            task += " Don't put any of them into a variable or a job yet."
         tasks.append(task)
     return tasks
 

@@ -19,8 +19,8 @@ CHOICES = sorted({disaster.runbook for disaster in DISASTERS.values()})
 _ASSIGNMENT = re.compile(r"^(\w+) = .*$", re.MULTILINE)
 _LINK = re.compile(r"\[([^]]+)\]\((?:\.\./\.\./)?([^)]+)\)")
 _BANNER = (
-    "> **Run no `systemctl` today**, even if the manual says so: it can't reach the practice cluster, and would hit a "
-    f"real agent on this machine. For work on a machine, this copy gives a call on `cluster`. Run it {WHERE}, in its "
+    "> **Don't run `systemctl` today**, even if the manual says so: it can't reach the practice cluster, and would hit "
+    f"a real agent on this machine. For work on a machine, this copy gives a call on `cluster`. Run it {WHERE}, in its "
     "own tab, which also works while this notebook waits. `print(cluster.token)` there shows the token for the "
     "prompts. For `nomad`, use a terminal with the `export` line of its section 1."
 )

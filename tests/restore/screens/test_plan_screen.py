@@ -182,7 +182,7 @@ def test_jobs_with_the_same_consequences_share_a_row_and_no_kind_of_loss_is_fold
 
 
 #: These have their own words. The outcome reports `preflight.watchers`, as `check.index`.
-REWORDED = {"archive.mode": "chmod 600 /b/night.snap", "preflight.new-servers": "RESTART NO AGENT"}
+REWORDED = {"archive.mode": "chmod 600 /b/night.snap", "preflight.new-servers": "DON'T RESTART ANY AGENT"}
 
 
 @pytest.mark.parametrize("severity", ["warning", "error"])
