@@ -10,7 +10,7 @@ from typing import Any
 SENDING_TIME = 1.0  # seconds in which JupyterLab sends the remaining cells of Run All
 
 
-def _request() -> dict[str, Any]:
+def _execute_request() -> dict[str, Any]:
     """Return the message with which the running cell was started. Empty outside a kernel."""
     if "ipykernel" not in sys.modules:
         return {}
@@ -19,7 +19,7 @@ def _request() -> dict[str, Any]:
 
 def is_interactive_cell() -> bool:
     """Whether a person has started the running cell. papermill, nbconvert and nbval allow no prompts."""
-    return bool(_request().get("content", {}).get("allow_stdin"))
+    return bool(_execute_request().get("content", {}).get("allow_stdin"))
 
 
 def wait_for_queued_cells() -> None:
@@ -28,7 +28,7 @@ def wait_for_queued_cells() -> None:
     The kernel cancels only the cells that have arrived. An error without a traceback is ready before they all have.
     """
     if is_interactive_cell():
-        _wait_once(_request().get("header", {}).get("msg_id", ""))
+        _wait_once(_execute_request().get("header", {}).get("msg_id", ""))
 
 
 @lru_cache(maxsize=1)

@@ -38,10 +38,10 @@ class SourceNotes:
 
     def add_part(self, path: str | Path, advice: str, name: str = "") -> None:
         """Have the last note name a part of the arguments, unless it gets read. Its first advice counts."""
-        self._parts.setdefault(_key(path), (name or str(path), advice))
+        self._parts.setdefault(_file_identity(path), (name or str(path), advice))
 
     def mark_read(self, paths: Iterable[str | Path]) -> None:
-        self._settled.update(map(_key, paths))
+        self._settled.update(map(_file_identity, paths))
 
     def unread_keys(self) -> set[str]:
         return self._parts.keys() - self._settled
@@ -102,7 +102,7 @@ def show_unread() -> None:
         notes.show_unread()
 
 
-def _key(path: str | Path) -> str:
+def _file_identity(path: str | Path) -> str:
     """Return the same text for each name of a file, such as the symlink `latest.snap`."""
     if "://" not in str(path):
         with suppress(OSError, ValueError):

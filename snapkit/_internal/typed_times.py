@@ -22,9 +22,9 @@ def moment_of(text: str | None) -> datetime | None:
         return None
     if text.strip().lower() == "now":
         return datetime.now(UTC)
-    iso = _as_iso(text)
+    iso = _normalize_to_iso(text)
     if parse_time(iso) is None:
-        raise _invalid_time(text)
+        raise _invalid_time_error(text)
     moment = datetime.fromisoformat(iso)
     return moment if moment.tzinfo is not None else moment.replace(tzinfo=UTC)
 
@@ -39,15 +39,15 @@ def timestamp_of(value: str | datetime) -> pd.Timestamp:
     if isinstance(value, str):
         if value.strip().lower() in ("now", "today"):  # pandas would return the local time
             given = datetime.now(UTC)
-        elif parse_time(iso := _as_iso(value)) is not None:
+        elif parse_time(iso := _normalize_to_iso(value)) is not None:
             given = iso
         elif _is_misread_by_pandas(value.strip()):
-            raise _invalid_time(value)
+            raise _invalid_time_error(value)
     with suppress(ValueError, TypeError, OverflowError, FutureWarning), warnings.catch_warnings():
         warnings.simplefilter("error", FutureWarning)  # pandas 2 only warns, and drops a time zone that it lacks.
         if pd.notna(timestamp := pd.Timestamp(given)):
             return timestamp if timestamp.tz is not None else timestamp.tz_localize("UTC")
-    raise _invalid_time(value)
+    raise _invalid_time_error(value)
 
 
 def _is_misread_by_pandas(text: str) -> bool:
@@ -59,7 +59,7 @@ def _is_misread_by_pandas(text: str) -> bool:
     return bool(lacks_date or is_ambiguous or re.search(r"(UTC|GMT|Z) *[+-] *[0:]*[1-9]", text))
 
 
-def _invalid_time(value: object) -> SnapshotError:
+def _invalid_time_error(value: object) -> SnapshotError:
     advice = "Examples: 2026-11-24, '2026-11-24 08:00', 2026-11-24T08:00:00Z"
     return SnapshotError(f"Invalid time {value!r:.40}.", advice=advice)
 
@@ -79,7 +79,7 @@ _DATE_OUTPUTS = (
 )
 
 
-def _as_iso(text: str) -> str:
+def _normalize_to_iso(text: str) -> str:
     """Normalize a time to ISO 8601. Accepts any letter case, and the output of `date` and Go."""
     text = " ".join(text.upper().split())
     text = re.sub(r" ([+-]\d{4}) [A-Z+-]\w*( M=\S+)?$", r" \1", text)  # Go: `+0100 CET m=+0.01`

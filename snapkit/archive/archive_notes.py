@@ -29,17 +29,17 @@ def describe_copies(redacted: Sequence[str], salvaged: Sequence[str], total: int
     """Return that note, given the names of the copies among `total` files."""
     sentences = []
     if redacted:
-        sentences.append(f"{_subject(redacted)} is {_REDACTED}")
+        sentences.append(f"{_files_phrase(redacted)} is {_REDACTED}")
     if len(redacted) > 1:
         sentences.append("Unless they were redacted with one key, they can show changes and restores that nobody made.")
     if 0 < len(redacted) < total:
         sentences.append("Such a copy differs from the backups in ways that nobody caused.")
     if salvaged:
-        sentences.append(f"{_subject(salvaged)} is {_SALVAGED}")
+        sentences.append(f"{_files_phrase(salvaged)} is {_SALVAGED}")
     return " ".join(sentences)
 
 
-def _subject(files: Sequence[str]) -> str:
+def _files_phrase(files: Sequence[str]) -> str:
     if len(files) == 1:
         return files[0]
     return f"Each of {len(files):,} files, such as {files[0]},"

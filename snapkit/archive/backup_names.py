@@ -20,13 +20,14 @@ class BackupNames:
 
     def __init__(self, paths: Iterable[str]) -> None:
         self._paths = set(paths)
-        self._shapes = {shape_of(_plain(path)) for path in self._paths}  # A script may begin to encrypt its files.
+        # A script may begin to encrypt its files.
+        self._shapes = {shape_of(_strip_encrypted_suffix(path)) for path in self._paths}
         self._directories = {path.rpartition("/")[0] for path in self._paths}
         self._names = {path.rpartition("/")[2] for path in self._paths}
 
     def is_of_same_script(self, path: str) -> bool:
         """Whether a file is named like a further backup."""
-        return shape_of(_plain(path)) in self._shapes and not self._is_encrypted_copy(path)
+        return shape_of(_strip_encrypted_suffix(path)) in self._shapes and not self._is_encrypted_copy(path)
 
     def may_be_backup(self, path: str) -> bool:
         """Whether a file may be a further backup of Nomad, unlike `nomad-backup.log` or `vault-1.snap.age`."""
@@ -35,7 +36,12 @@ class BackupNames:
         if self.is_of_same_script(path):
             return True
         directory, _, name = path.rpartition("/")
-        if _FULL_DATE.search(name) and _plain(name) != name and _plain(name) in self._names:  # as in `offsite/`
+        # as in `offsite/`
+        if (
+            _FULL_DATE.search(name)
+            and _strip_encrypted_suffix(name) != name
+            and _strip_encrypted_suffix(name) in self._names
+        ):
             return False
         name = name.lower()
         own_directory = "" if directory in self._directories else directory.rpartition("/")[2].lower()
@@ -46,8 +52,8 @@ class BackupNames:
     def _is_encrypted_copy(self, path: str) -> bool:
         """Whether a file only adds a suffix to a backup. Without a date, as in `latest.snap.age`, it can be newer."""
         has_date = re.search(r"\d{4}", path.rpartition("/")[2]) is not None
-        return has_date and _plain(path) != path and _plain(path) in self._paths
+        return has_date and _strip_encrypted_suffix(path) != path and _strip_encrypted_suffix(path) in self._paths
 
 
-def _plain(path: str) -> str:
+def _strip_encrypted_suffix(path: str) -> str:
     return _ENCRYPTED_SUFFIX.sub("", path)

@@ -105,16 +105,18 @@ def choose_backup(
                 name = f"{name}. {members.failed_save.message.rstrip('.')}"
             return name, archive.derive(_as_archive(members.files))
         headers = {file: _header_of(file, budget.identity) for file in (*members.backups, *members.nested)}
-        backups = _candidates(name, members, headers, budget.other_data)
+        backups = _candidate_members(name, members, headers, budget.other_data)
         if not backups:
             return None
         budget.other_data.doubtful_members += [members.paths[file] for file in members.doubtful if file not in backups]
         left_out = _left_out(backups, members.paths, headers)
-        name, newest = _newest(name, backups, left_out, budget.other_data)
+        name, newest = _choose_newest(name, backups, left_out, budget.other_data)
         return name, archive.derive(newest.chunks())
 
 
-def _candidates(name: str, members: _Members, headers: dict[Spool, Header], other_data: OtherData) -> list[Spool]:
+def _candidate_members(
+    name: str, members: _Members, headers: dict[Spool, Header], other_data: OtherData
+) -> list[Spool]:
     """Return the members that may be the backup. Raise an error if the archive shows why it has none."""
     backups, nested = members.backups, members.nested
     kinds = {file: header.kind for file, header in headers.items()}
@@ -136,7 +138,7 @@ def _candidates(name: str, members: _Members, headers: dict[Spool, Header], othe
     return backups or nested
 
 
-def _newest(name: str, backups: list[Spool], left_out: list[str], other_data: OtherData) -> tuple[str, Spool]:
+def _choose_newest(name: str, backups: list[Spool], left_out: list[str], other_data: OtherData) -> tuple[str, Spool]:
     """Return the name of the wrapper, which mentions the saves that are not read, and the newest backup."""
     if len(backups) > 1:  # `latest.snap` is often a copy, and no further backup
         distinct = {hashlib.sha256(backup.bytes).digest(): backup for backup in backups}

@@ -44,13 +44,13 @@ class ContainerBytes:
 
 def _hits_in(part: memoryview, offset: int) -> int:
     """Return how many probes hit such a byte, in a part at this offset of its window."""
-    return bytes(_prober(offset, len(part))(part)).translate(_MARKS).count(1)
+    return bytes(_make_probe_picker(offset, len(part))(part)).translate(_MARKS).count(1)
 
 
 @lru_cache(maxsize=16)  # an archive's chunks divide each window in the same way
-def _prober(offset: int, size: int) -> Callable[[memoryview], Iterable[int]]:
+def _make_probe_picker(offset: int, size: int) -> Callable[[memoryview], Iterable[int]]:
     """Return a function that picks the probed bytes from a part."""
-    probes = _probes()
+    probes = _probe_offsets()
     in_window = probes[bisect_left(probes, offset) : bisect_left(probes, offset + size)]
     in_part = [probe - offset for probe in in_window]
     if len(in_part) < 2:  # itemgetter() would return no tuple
@@ -59,7 +59,7 @@ def _prober(offset: int, size: int) -> Callable[[memoryview], Iterable[int]]:
 
 
 @cache
-def _probes() -> list[int]:
+def _probe_offsets() -> list[int]:
     """Return offsets in a window that the author of a file can't know."""
     numbers = array("I", os.urandom(4 * PROBES))
     return sorted(number % SAMPLE_BYTES for number in numbers)

@@ -85,10 +85,10 @@ def foreign_encryption(head: bytes) -> str:
 
 def not_a_snapshot(head: bytes) -> ArchiveError:
     """Return the error for a file that is not a snapshot."""
-    return _rejection(head, *describe_content(head))
+    return _rejection_error(head, *describe_content(head))
 
 
-def _rejection(head: bytes, description: str, advice: str) -> ArchiveError:
+def _rejection_error(head: bytes, description: str, advice: str) -> ArchiveError:
     go_error = "gzip: invalid header"
     if len(head) < GZIP_HEADER:
         go_error = "unexpected EOF"
@@ -107,9 +107,9 @@ def reject_other_nomad_file(head: bytes, path: Path | None) -> None:
         with suppress(zlib.error):
             tar = zlib.decompressobj(GZIP_WBITS).decompress(head, 3 * BLOCK)
     if any(_BUNDLE_MEMBER.match(tar, start) for start in (0, 2 * BLOCK)):  # a PAX header can come first
-        raise _rejection(head, DEBUG_BUNDLE, SOURCE_ADVICE)
+        raise _rejection_error(head, DEBUG_BUNDLE, SOURCE_ADVICE)
     if head[_BOLT_MAGIC] == MAGIC.to_bytes(4, "little"):
-        raise _rejection(head, *_describe_boltdb(path))
+        raise _rejection_error(head, *_describe_boltdb(path))
 
 
 def _describe_boltdb(path: Path | None) -> tuple[str, str]:

@@ -36,13 +36,13 @@ def safety_snapshots(backups: Iterable[Location], journals: Iterable[Location]) 
         folder = journal.path.rpartition("/")[0]
         for path in _saved_paths(journal):
             moved_with_journal = f"{folder}/{shown(path).rpartition('/')[2]}"
-            named |= {_resolved(shown(path)), _resolved(moved_with_journal)}
+            named |= {_resolve_path(shown(path)), _resolve_path(moved_with_journal)}
     if not named:
         return frozenset()
-    return frozenset(file.path for file in backups if _resolved(file.path) in named)
+    return frozenset(file.path for file in backups if _resolve_path(file.path) in named)
 
 
-def _resolved(path: str) -> str:
+def _resolve_path(path: str) -> str:
     if "://" in path:
         return path
     return os.path.realpath(path)

@@ -69,10 +69,10 @@ class TarReader:
             if not block.strip(b"\0"):
                 self._check_end(block, start)
                 return
-            header = self._header(block, start)
+            header = self._parse_header(block, start)
             self._warn_of_differences(header, block, start)
             if header.type in (tarfile.XHDTYPE, tarfile.GNUTYPE_LONGNAME, tarfile.GNUTYPE_LONGLINK):
-                extension |= self._extension(header, start)
+                extension |= self._read_extension_header(header, start)
                 continue
             name, size = extension.get(b"path", header.name), header.size
             if b"size" in extension:
@@ -112,7 +112,7 @@ class TarReader:
         elif block != go_header(header.name, header.size, int(header.mtime)):
             self._warn("archive.tar-format", place, "the tar header differs from Nomad's")
 
-    def _header(self, block: bytes, start: int) -> tarfile.TarInfo:
+    def _parse_header(self, block: bytes, start: int) -> tarfile.TarInfo:
         try:
             header = tarfile.TarInfo.frombuf(block, "utf-8", "replace")
         except tarfile.HeaderError as error:
@@ -122,7 +122,7 @@ class TarReader:
             raise _damaged_header("A tar member has a negative size.", start)
         return header
 
-    def _extension(self, header: tarfile.TarInfo, start: int) -> dict[bytes, str]:
+    def _read_extension_header(self, header: tarfile.TarInfo, start: int) -> dict[bytes, str]:
         """Return the path and size that a PAX or GNU extension header sets for the next member."""
         self._extended += BLOCK + header.size
         if self._extended > self._max_extended:
@@ -221,7 +221,7 @@ class Inflater:
             self.members += 1
             member = isal_zlib.decompressobj(wbits=GZIP_WBITS)
             while not member.eof:
-                data = data or self._next()
+                data = data or self._read_compressed()
                 if not data:
                     message, advice = "The gzip stream ends unexpectedly.", "The file is truncated. Fetch it again."
                     place = f"byte {self.compressed:,}"
@@ -231,15 +231,15 @@ class Inflater:
                 if chunk:
                     yield chunk
             data = member.unused_data
-            while len(data) < len(GZIP_MAGIC) and (more := self._next()):
+            while len(data) < len(GZIP_MAGIC) and (more := self._read_compressed()):
                 data += more
             if data[:2] != GZIP_MAGIC:
                 break
         while data:
             self.trailing += len(data)
-            data = self._next()
+            data = self._read_compressed()
 
-    def _next(self) -> bytes:
+    def _read_compressed(self) -> bytes:
         """Return the next compressed bytes. Empty at the end."""
         data = next(self._input, b"")
         self.compressed += len(data)

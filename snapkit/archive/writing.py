@@ -44,7 +44,7 @@ def write_to(
     document = json.dumps(fields, separators=(",", ":"), ensure_ascii=False).encode() + b"\n"  # as Go's encoder
     time = created_milliseconds(str(meta.get("ID", ""))) // 1000
     deflate = isal_zlib.compressobj(3, isal_zlib.DEFLATED, GZIP_WBITS)
-    file.write(deflate.compress(_member(META, document, time) + go_header(STATE, size, time)))
+    file.write(deflate.compress(_pack_tar_member(META, document, time) + go_header(STATE, size, time)))
     digest, written = hashlib.sha256(), 0
     with in_background(digest.update) as update:
         for chunk in state:
@@ -55,10 +55,10 @@ def write_to(
         raise ArchiveError(f"The state has {written:,} bytes, not the declared {size:,}.", STATE)
     sums = f"{hashlib.sha256(document).hexdigest()}  {META}\n{digest.hexdigest()}  {STATE}\n"
     # Two zero blocks end the tar. Nomad rejects more, such as tarfile's padding to 10,240 bytes.
-    file.write(deflate.compress(bytes(-size % BLOCK) + _member(SUMS, sums.encode(), time) + bytes(2 * BLOCK)))
+    file.write(deflate.compress(bytes(-size % BLOCK) + _pack_tar_member(SUMS, sums.encode(), time) + bytes(2 * BLOCK)))
     file.write(deflate.flush())
 
 
-def _member(name: str, content: bytes, time: int) -> bytes:
+def _pack_tar_member(name: str, content: bytes, time: int) -> bytes:
     """Return a small file as a tar member, with header and padding."""
     return go_header(name, len(content), time) + content + bytes(-len(content) % BLOCK)

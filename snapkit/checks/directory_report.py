@@ -73,7 +73,13 @@ def _check_state(path: Path, options: VerifyOptions) -> CheckedState:
         nonlocal state
         if subject.framed is not None:
             keys = frozenset(map(str, subject.column("root_key_meta", "KeyID")))
-            state = CheckedState(state.report, subject.meta.cluster_id or "", keys, _kms(subject), subject.meta.created)
+            state = CheckedState(
+                state.report,
+                subject.meta.cluster_id or "",
+                keys,
+                _required_kms_providers(subject),
+                subject.meta.created,
+            )
         if options.on_input is not None:
             options.on_input(subject)
 
@@ -81,7 +87,7 @@ def _check_state(path: Path, options: VerifyOptions) -> CheckedState:
     return state._replace(report=report)
 
 
-def _kms(subject: CheckInput) -> frozenset[str]:
+def _required_kms_providers(subject: CheckInput) -> frozenset[str]:
     """Return the KMS providers that the root keys of a state need."""
     providers: frozenset[str] = frozenset()
     with suppress(SnapshotError):  # Other checks report a damaged key.

@@ -128,9 +128,9 @@ def record(
         raise SnapshotError("The datetime has no time zone.", "now", "Use a time such as datetime.now(UTC).")
     entry = {
         "recorded": format_iso(now.astimezone(UTC)),
-        "tool": _tool(),
-        "arguments": {str(name): _argument(value) for name, value in arguments.items()},
-        "sources": [_source(report, target) for report in reports],
+        "tool": _tool_versions(),
+        "arguments": {str(name): _serialize_argument(value) for name, value in arguments.items()},
+        "sources": [_source_entry(report, target) for report in reports],
     }
     if path_is_dir(path) and not path_exists(target):
         evidence_folder.copy_entries(Path(path), target)
@@ -148,7 +148,7 @@ def log_of(path: str | os.PathLike[str]) -> Path:
     return path
 
 
-def _folder(path: Path) -> Path:
+def _resolved_parent(path: Path) -> Path:
     return path.absolute().parent.resolve()
 
 
@@ -156,28 +156,28 @@ def refuse_folder_of(source: Path, target: Path) -> None:
     """Raise SnapshotError if `target` would be in the directory of a snapshot, which may be evidence itself."""
     if not path_exists(source):  # a URL, a live cluster or bytes in memory
         return
-    folder, snapshot = _folder(target), source.resolve()
+    folder, snapshot = _resolved_parent(target), source.resolve()
     if folder == snapshot.parent or folder.is_relative_to(snapshot):
         advice = f"Specify a path elsewhere, such as {os.path.join('..', target.name)!r}."  # noqa: PTH118
         raise SnapshotError(f"The file would be in the directory of {source.name}.", str(target), advice)
 
 
-def _argument(value: object) -> Any:
+def _serialize_argument(value: object) -> Any:
     """Return an argument as a JSON-serializable value, without credentials."""
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, list | tuple):
-        return [_argument(item) for item in value]
+        return [_serialize_argument(item) for item in value]
     if isinstance(value, set | frozenset):
-        return sorted(map(_argument, value), key=str)
+        return sorted(map(_serialize_argument, value), key=str)
     if isinstance(value, Mapping):
-        return {str(name): _argument(item) for name, item in value.items()}
+        return {str(name): _serialize_argument(item) for name, item in value.items()}
     if not isinstance(value, str | bytes | bytearray | memoryview | os.PathLike):
         value = str(value)
     return archive.describe(value)  # a URL without its user and query, other strings are unchanged
 
 
-def _tool() -> dict[str, Any]:
+def _tool_versions() -> dict[str, Any]:
     versions = {}
     for name in LIBRARIES:
         with suppress(metadata.PackageNotFoundError):
@@ -186,7 +186,7 @@ def _tool() -> dict[str, Any]:
     return {"name": "snapkit", "version": __version__, "python": python, "libraries": versions}
 
 
-def _source(report: Report, log: Path) -> dict[str, Any]:
+def _source_entry(report: Report, log: Path) -> dict[str, Any]:
     """Return a report with the hashes of its files. A URL or stream has no files, only the members' hashes."""
     try:
         with read_errors(report.source):
@@ -195,7 +195,7 @@ def _source(report: Report, log: Path) -> dict[str, Any]:
         raise error.at(report.source) from error.__cause__
     for file in files:  # so that check() finds it after both were moved together
         path = Path(file["path"])
-        file["relative"] = relative_path(_folder(path) / path.name, _folder(log))
+        file["relative"] = relative_path(_resolved_parent(path) / path.name, _resolved_parent(log))
     result = report.to_json() | {"source": archive.describe(report.source)}
     return {"source": result["source"], "files": files, "members": result["members"], "report": result}
 
@@ -208,14 +208,14 @@ def _describe_files(path: Path, report: Report) -> list[dict[str, Any]]:
         copy, _ = archive.find_raft_snapshot(path)
         meta, state = (describe_file(copy / name) for name in (archive.META, archive.STATE))
         if any(member.name == archive.STATE and member.sha256 != state["sha256"] for member in report.members):
-            raise _changed(report.source)
+            raise _file_changed_error(report.source)
         return [meta, state, *_describe_log(path)]
     if not path_is_file(path) or is_file_descriptor(path):
         return []
     file = describe_file(path)
     _require_same_members(path, report)
     if _file_state(path.stat()) != (file["size"], file["modified_ns"]):
-        raise _changed(report.source)
+        raise _file_changed_error(report.source)
     return [file]
 
 
@@ -242,10 +242,10 @@ def _require_same_members(path: Path, report: Report) -> None:
     except SnapshotError:  # already in the report
         return
     if members != report.members:
-        raise _changed(report.source)
+        raise _file_changed_error(report.source)
 
 
-def _changed(source: str) -> SourceError:
+def _file_changed_error(source: str) -> SourceError:
     return SourceError("The file changed after it was verified.", source, "Stop all writes to it, and verify it again.")
 
 
@@ -256,7 +256,7 @@ def describe_file(path: Path) -> dict[str, Any]:
         digest = hashlib.file_digest(file, "sha256").hexdigest()
         after = os.fstat(file.fileno())
     if _file_state(before) != _file_state(after):
-        raise _changed(str(path))
+        raise _file_changed_error(str(path))
     size, modified = _file_state(after)
     seconds, nanoseconds = divmod(modified, SECOND)
     stamp = ""
@@ -317,7 +317,7 @@ def check(
         advice = "Add `--public-key PUBLIC.pem` to `snapkit verify`."
         message = f"The hashes of the entries were checked, but not their signatures. {advice}"
         problems.append(EvidenceProblem("signature-unchecked", "warning", str(log.parent), message))
-    problems += _check_files(chain, str(place), _folder(log))
+    problems += _check_files(chain, str(place), _resolved_parent(log))
     return problems, EvidenceEntry(chain.lines[-1]["number"], chain.hashes[-1])
 
 

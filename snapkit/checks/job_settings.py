@@ -53,12 +53,12 @@ def _get(value: Any, *names: str) -> Any:
     return value
 
 
-def _items(value: Any, name: str) -> list[Any]:
+def _get_list(value: Any, name: str) -> list[Any]:
     items = _get(value, name)
     return items if isinstance(items, list) else []
 
 
-def _number(value: Any, *names: str) -> int:
+def _get_int(value: Any, *names: str) -> int:
     number = _get(value, *names)
     return number if isinstance(number, int) else 0
 
@@ -68,7 +68,7 @@ def _allows_no_replacement(job: Any, group: Any) -> bool:
 
 
 def _has_vault_policies(job: Any, group: Any) -> bool:
-    return any(_get(task, "Vault", "Policies") for task in _items(group, "Tasks"))
+    return any(_get(task, "Vault", "Policies") for task in _get_list(group, "Tasks"))
 
 
 _REMOVED_FUNCTION = re.compile(
@@ -77,8 +77,8 @@ _REMOVED_FUNCTION = re.compile(
 )
 
 
-def _in_template(pattern: re.Pattern[str], job: Any, group: Any) -> bool:
-    templates = (template for task in _items(group, "Tasks") for template in _items(task, "Templates"))
+def _any_template_matches(pattern: re.Pattern[str], job: Any, group: Any) -> bool:
+    templates = (template for task in _get_list(group, "Tasks") for template in _get_list(task, "Templates"))
     return any(pattern.search(str(_get(template, "EmbeddedTmpl"))) for template in templates)
 
 
@@ -98,15 +98,15 @@ def _uses_renamed_attribute(job: Any, group: Any) -> bool:
     return _RENAMED_ATTRIBUTE.search(f"{_get(job, 'Constraints')} {group}") is not None
 
 
-def _constraints(job: Any, group: Any) -> Iterator[Any]:
-    tasks = _items(group, "Tasks")
-    devices = [device for task in tasks for device in _items(_get(task, "Resources"), "Devices")]
+def _all_constraints(job: Any, group: Any) -> Iterator[Any]:
+    tasks = _get_list(group, "Tasks")
+    devices = [device for task in tasks for device in _get_list(_get(task, "Resources"), "Devices")]
     for owner in (job, group, *tasks, *devices):
-        yield from _items(owner, "Constraints")
+        yield from _get_list(owner, "Constraints")
 
 
 def _needs_free_bytes(job: Any, group: Any) -> bool:
-    targets = (f"{_get(each, 'LTarget')}{_get(each, 'RTarget')}" for each in _constraints(job, group))
+    targets = (f"{_get(each, 'LTarget')}{_get(each, 'RTarget')}" for each in _all_constraints(job, group))
     return any("attr.unique.storage.bytesfree" in text for text in targets)
 
 
@@ -118,7 +118,7 @@ _SUPPORTED_ATTRIBUTE = re.compile(
 def _unsupported_attributes(job: Any, group: Any) -> str:
     """Return the attributes of constraints that the scheduler can't resolve. Text without a leading `$` is literal."""
     unsupported = []
-    for constraint in _constraints(job, group):
+    for constraint in _all_constraints(job, group):
         attribute = str(_get(constraint, "LTarget"))
         is_resolved = attribute.startswith("$") and _get(constraint, "Operand") != "distinct_hosts"
         if is_resolved and not _SUPPORTED_ATTRIBUTE.fullmatch(attribute):
@@ -126,25 +126,27 @@ def _unsupported_attributes(job: Any, group: Any) -> str:
     return listed(list(dict.fromkeys(unsupported)), 3)
 
 
-def _services(group: Any) -> list[Any]:
-    return [service for owner in (group, *_items(group, "Tasks")) for service in _items(owner, "Services")]
+def _all_services(group: Any) -> list[Any]:
+    return [service for owner in (group, *_get_list(group, "Tasks")) for service in _get_list(owner, "Services")]
 
 
 def _has_native_service_without_port(job: Any, group: Any) -> bool:
-    return any(_get(service, "Connect", "Native") and not _get(service, "PortLabel") for service in _services(group))
+    return any(
+        _get(service, "Connect", "Native") and not _get(service, "PortLabel") for service in _all_services(group)
+    )
 
 
 def _has_wildcard_with_hosts(job: Any, group: Any) -> bool:
-    for service in _services(group):
-        for listener in _items(_get(service, "Connect", "Gateway", "Ingress"), "Listeners"):
-            if any(_get(each, "Name") == "*" and _get(each, "Hosts") for each in _items(listener, "Services")):
+    for service in _all_services(group):
+        for listener in _get_list(_get(service, "Connect", "Gateway", "Ingress"), "Listeners"):
+            if any(_get(each, "Name") == "*" and _get(each, "Hosts") for each in _get_list(listener, "Services")):
                 return True
     return False
 
 
 def _skips_tls_in_nomad_check(job: Any, group: Any) -> bool:
-    services = [service for service in _services(group) if _get(service, "Provider") == "nomad"]
-    return any(_get(check, "TLSSkipVerify") for service in services for check in _items(service, "Checks"))
+    services = [service for service in _all_services(group) if _get(service, "Provider") == "nomad"]
+    return any(_get(check, "TLSSkipVerify") for service in services for check in _get_list(service, "Checks"))
 
 
 def _has_per_alloc_volume_on_each_node(job: Any, group: Any) -> bool:
@@ -155,14 +157,14 @@ def _has_per_alloc_volume_on_each_node(job: Any, group: Any) -> bool:
 
 
 def _kills_after_deadline(job: Any, group: Any) -> bool:
-    deadline = _number(group, "Update", "ProgressDeadline")
-    timeouts = [_number(task, "KillTimeout") for task in _items(group, "Tasks")]
+    deadline = _get_int(group, "Update", "ProgressDeadline")
+    timeouts = [_get_int(task, "KillTimeout") for task in _get_list(group, "Tasks")]
     return _get(job, "Type") == "service" and 0 < deadline < max(timeouts, default=0)
 
 
 def _plugin_directories(group: Any) -> Iterator[tuple[str, str]]:
     """Yield the stage_publish_base_dir and the mount_dir of each CSI plugin."""
-    for task in _items(group, "Tasks"):
+    for task in _get_list(group, "Tasks"):
         stage = _get(task, "CSIPluginConfig", "StagePublishBaseDir")
         mount = _get(task, "CSIPluginConfig", "MountDir")
         if stage and mount:
@@ -179,7 +181,7 @@ def _stages_beside_mount_dir(job: Any, group: Any) -> bool:
 
 
 def _has_invalid_default_identity(job: Any, group: Any) -> bool:
-    for task in _items(group, "Tasks"):
+    for task in _get_list(group, "Tasks"):
         identity = _get(task, "Identity")
         mode = _get(identity, "ChangeMode") or "noop"
         valid_modes = ("signal",) if _get(identity, "ChangeSignal") else ("noop", "restart")
@@ -192,8 +194,8 @@ DEFAULT_JOB_MAX_COUNT = 50_000
 
 
 def _exceeds_max_count(job: Any, group: Any) -> bool:
-    groups = _items(job, "TaskGroups")
-    return group is groups[0] and sum(_number(each, "Count") for each in groups) > DEFAULT_JOB_MAX_COUNT
+    groups = _get_list(job, "TaskGroups")
+    return group is groups[0] and sum(_get_int(each, "Count") for each in groups) > DEFAULT_JOB_MAX_COUNT
 
 
 def _is_set(value: Any) -> bool:
@@ -205,14 +207,14 @@ def _is_set(value: Any) -> bool:
 
 def _docker_namespace_modes(job: Any, group: Any) -> str:
     """Return the modes that Docker tasks set. The driver restricts every value, and not only `host`."""
-    configs = [_get(task, "Config") for task in _items(group, "Tasks") if _get(task, "Driver") == "docker"]
+    configs = [_get(task, "Config") for task in _get_list(group, "Tasks") if _get(task, "Driver") == "docker"]
     modes = ("pid_mode", "ipc_mode", "uts_mode", "userns_mode")
     used = [mode for mode in modes if any(_is_set(_get(config, mode)) for config in configs)]
     return " or ".join(used)
 
 
 def _has_negative_cores(job: Any, group: Any) -> bool:
-    return any(_number(task, "Resources", "Cores") < 0 for task in _items(group, "Tasks"))
+    return any(_get_int(task, "Resources", "Cores") < 0 for task in _get_list(group, "Tasks"))
 
 
 REJECTED = "servers reject the job when it is submitted again"
@@ -283,7 +285,7 @@ RETIRED = (
         "1.9.4",
         "clients deny the function by default",
         "Use the template action, or set the clients' function_denylist",
-        partial(_in_template, re.compile(r"\bexecuteTemplate\b")),
+        partial(_any_template_matches, re.compile(r"\bexecuteTemplate\b")),
     ),
     RetiredSetting(
         "the attribute consul.addr.dns or nomad.advertise.address",
@@ -327,7 +329,7 @@ RETIRED = (
         "1.10.2",
         "the task fails, because the template can't be parsed",
         "Use other functions, such as timestamp and env",
-        partial(_in_template, _REMOVED_FUNCTION),
+        partial(_any_template_matches, _REMOVED_FUNCTION),
     ),
     RetiredSetting(
         "reschedule in a sysbatch job",
@@ -341,7 +343,7 @@ RETIRED = (
         "1.11.0",
         REJECTED,
         "Rename the task",
-        lambda job, group: any(_get(task, "Name") == "alloc" for task in _items(group, "Tasks")),
+        lambda job, group: any(_get(task, "Name") == "alloc" for task in _get_list(group, "Tasks")),
     ),
     RetiredSetting(
         f"a total count above {DEFAULT_JOB_MAX_COUNT:,}",
@@ -386,7 +388,7 @@ RETIRED = (
 def retired_settings(job: Any, release: tuple[int, ...]) -> Iterator[tuple[str, RetiredSetting]]:
     """Yield each setting of a job that does not work in a release, with the name of its group."""
     settings = [setting for setting in RETIRED if setting.applies_to(release)]
-    for group in _items(job, "TaskGroups"):
+    for group in _get_list(job, "TaskGroups"):
         for setting in settings:
             if found := setting.is_used(job, group):
                 used = replace(setting, name=setting.name.format(found), since=setting.first_release(release))

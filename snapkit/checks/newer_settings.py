@@ -54,7 +54,7 @@ _DEFAULTS: Mapping[str, object] = {
 _SWITCHES = ("ConsulTransparentProxy", "ConsulMeshConfigEntry")
 
 
-def _columns(table: str) -> tuple[str, ...]:
+def _columns_to_read(table: str) -> tuple[str, ...]:
     if table == "nodes":
         return _NODE_COLUMNS
     known = fields(BY_TABLE[table].struct).values()
@@ -62,7 +62,7 @@ def _columns(table: str) -> tuple[str, ...]:
 
 
 #: The columns that `newer_settings()` needs, by table.
-COLUMNS = {table: _columns(table) for table in NOUNS}
+COLUMNS = {table: _columns_to_read(table) for table in NOUNS}
 
 
 def newer_settings(record: Mapping[str, Any], struct: str, target: Release) -> Iterator[tuple[str, Release]]:

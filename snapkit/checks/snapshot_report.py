@@ -40,7 +40,7 @@ def verify_snapshot(source: Source, options: VerifyOptions) -> Report:
         on_snapshot=options.on_snapshot,
     )
     with reading as content, ExitStack() as stack:
-        file_digest = None if options.digest is None else _sha256(source, path)
+        file_digest = None if options.digest is None else _source_sha256(source, path)
         earlier = None
         if options.against is not None:  # If the caller has opened it, it stays open.
             earlier = enter_snapshot(stack, options.against, identity=options.identity)
@@ -59,7 +59,7 @@ def verify_snapshot(source: Source, options: VerifyOptions) -> Report:
         if options.on_input is not None:
             options.on_input(subject)
         findings = content.findings + _run(subject, options.levels, options.max_findings)
-        return _report(source, subject, _applicable(findings), options)
+        return _report(source, subject, _applicable_findings(findings), options)
 
 
 def _run(subject: CheckInput, levels: tuple[str, ...], limit: int) -> list[Finding]:
@@ -82,7 +82,7 @@ def _can_run(check: Check, subject: CheckInput, levels: tuple[str, ...]) -> bool
     return check.level in levels and (check.level == "archive" or subject.framed is not None)
 
 
-def _applicable(findings: list[Finding]) -> list[Finding]:
+def _applicable_findings(findings: list[Finding]) -> list[Finding]:
     """Drop the findings that are only true of a Nomad snapshot, if the file is something else."""
     reported = {finding.check for finding in findings}
     if "state.foreign" in reported:  # a snapshot of Consul or Vault. Vault has other IDs and members
@@ -122,7 +122,7 @@ def worst_first(findings: Iterable[Finding]) -> tuple[Finding, ...]:
     return tuple(sorted(findings, key=position))
 
 
-def _sha256(source: Source, path: Path | None) -> bytes | None:
+def _source_sha256(source: Source, path: Path | None) -> bytes | None:
     """Return the SHA-256 of a file or bytes, or None for a source that can't be read twice."""
     if isinstance(source, bytes | bytearray | memoryview):
         return hashlib.sha256(source).digest()

@@ -75,7 +75,7 @@ def read_source(
                     on_encrypted=note_encryption,
                 )
         except (LimitError, ArchiveError) as error:
-            findings.append(_finding("archive.limit", error))
+            findings.append(_error_finding("archive.limit", error))
             container = Archive(archive.describe(source), "archive", {}, ())
         for warning in container.warnings:
             check = CHECKS[warning.check]
@@ -87,7 +87,7 @@ def read_source(
             try:
                 reader.close()
             except (LimitError, RecordError) as error:
-                findings.append(_finding("state.limit", error))
+                findings.append(_error_finding("state.limit", error))
             else:
                 tallies = reader.framer.tallies
                 first_records = sample.snapshot(container, masker(), tallies=tallies)
@@ -100,7 +100,7 @@ def read_source(
         yield SourceContent(container, state, findings)
 
 
-def _finding(limit_check: str, error: LimitError | ArchiveError | RecordError) -> Finding:
+def _error_finding(limit_check: str, error: LimitError | ArchiveError | RecordError) -> Finding:
     """Return the finding for an error. `limit_check` reports a LimitError, and other errors name their check."""
     check = limit_check if isinstance(error, LimitError) else error.check
     return CHECKS[check].finding(error.place, error.message, error.advice)
@@ -161,13 +161,13 @@ class _StateReader:
         rest = memoryview(b"".join(self._rest))
         for byte, same_type in groupby(self.framer.index.types[self._passed : count]):
             first, end = self._passed, self._passed + len(list(same_type))
-            self._take(byte, first, self._slices(rest, first, end))
+            self._take(byte, first, self._slice_records(rest, first, end))
             self._passed = end
         end_offset = self.framer.index.offset(count)
         self._rest = [rest[end_offset - self._rest_offset :]]
         self._rest_offset = end_offset
 
-    def _slices(self, rest: memoryview, first: int, end: int) -> Sequence[memoryview]:
+    def _slice_records(self, rest: memoryview, first: int, end: int) -> Sequence[memoryview]:
         """Return the records from number `first` to before number `end`, which are in the rest of the state."""
         index = self.framer.index
         bounds = [offset - self._rest_offset for offset in (*index.starts[first:end], index.offset(end))]

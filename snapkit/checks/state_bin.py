@@ -126,7 +126,7 @@ def index_above(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if not isinstance(index, int) or not index:
         return
     for kind in TYPES:
-        if _highest(subject, kind.table) > index:
+        if _highest_modify_index(subject, kind.table) > index:
             for key, modified in subject.keyed(kind.table, ("ModifyIndex",)):
                 if (modified or 0) > index:
                     yield (
@@ -157,7 +157,7 @@ def _is_redacted(subject: CheckInput, table: str) -> bool:
     return table in ("root_keys", "root_key_meta") and subject.is_redacted
 
 
-def _highest(subject: CheckInput, table: str) -> int:
+def _highest_modify_index(subject: CheckInput, table: str) -> int:
     """Return the highest ModifyIndex of a table, or 0 if no record has one."""
     if "ModifyIndex" not in fields(BY_TABLE[table].struct):
         return 0
@@ -177,7 +177,7 @@ def index_table(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     for row, table in {**STAMPED, **AHEAD}.items():
         if _is_redacted(subject, table):
             continue
-        highest = _highest(subject, table)
+        highest = _highest_modify_index(subject, table)
         # `nomad job tag` raises a job's ModifyIndex and the row job_version, but not its JobModifyIndex or this row.
         if table == "jobs" and highest <= last.get("job_version", 0):
             highest = max(filter(None, subject.column(table, "JobModifyIndex")), default=0)
@@ -207,7 +207,7 @@ def deletion(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     for row, table in STAMPED.items():
         if _is_redacted(subject, table) or _rises_without_deletion(subject, table, last):
             continue
-        highest = _highest(subject, table)
+        highest = _highest_modify_index(subject, table)
         if last.get(row, 0) > highest and table not in subject.decoded.rejected:
             yield f"table {table}", f"At least one record was deleted from {table} (at index {last[row]})"
 

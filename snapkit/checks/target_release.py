@@ -41,12 +41,12 @@ def unknown_type(subject: CheckInput) -> Iterator[PlaceAndMessage | tuple[str, s
                 yield f"table {table}", message, _ENTERPRISE_ADVICE
         elif kind.byte not in BY_BYTE:
             yield f"table {table}", f"{counted(count, 'record')} of type {name}, which Nomad {target} does not know"
-        elif not _knows(subject.target, kind.table, kind.since):
+        elif not _release_has_table(subject.target, kind.table, kind.since):
             since = " and ".join(filter(None, (kind.since, ALSO_SINCE.get(kind.table))))
             yield f"table {table}", f"{name} records exist since Nomad {since}, and the target is {target}"
 
 
-def _knows(target: tuple[int, ...], table: str, since: str) -> bool:
+def _release_has_table(target: tuple[int, ...], table: str, since: str) -> bool:
     """Whether a release has a table. `since` is the first release that has it."""
     also = parse(ALSO_SINCE.get(table, since))
     if target[:2] == also[:2]:

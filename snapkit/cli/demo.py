@@ -54,11 +54,11 @@ def demo() -> None:
             shutil.copyfile(path, path.name)
             Path(path.name).chmod(0o600)
         for text, command in STEPS:
-            echo(*_wrapped(text), "", f"$ snapkit {command}")
+            echo(*_wrap_to_terminal(text), "", f"$ snapkit {command}")
             app(shlex.split(command), standalone_mode=False)
             echo("")
-    echo(*_wrapped(END))
+    echo(*_wrap_to_terminal(END))
 
 
-def _wrapped(text: str) -> list[str]:
+def _wrap_to_terminal(text: str) -> list[str]:
     return textwrap.wrap(text, min(width(), 100))

@@ -74,11 +74,11 @@ def _owns_terminal() -> bool:
 
 def _draw(status: Status | None) -> None:
     with suppress(OSError):  # the terminal was closed
-        line = "" if status is None else _line(status, os.get_terminal_size(2).columns or 80)
+        line = "" if status is None else _format_status(status, os.get_terminal_size(2).columns or 80)
         os.write(2, f"{ERASE_LINE}{line}".encode(sys.stderr.encoding, "replace"))
 
 
-def _line(status: Status, columns: int) -> str:
+def _format_status(status: Status, columns: int) -> str:
     """Return the status as one line. It must not wrap, or `ERASE_LINE` would erase only its end."""
     counters = f": {status.counters}"
     if status.fraction is not None and columns > 3 * BAR_WIDTH:

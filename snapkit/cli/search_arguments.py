@@ -26,11 +26,11 @@ class _Likeness(IntEnum):
 def files_and_text(words: list[str], *, has_log: bool) -> tuple[list[str], str]:
     """Return the files and the text. The text is last. Unless it is a URL, it can also be first, as for grep."""
     *files, text = words
-    if len(files) == 1 and (path_is_file(files[0]) or _likeness(files[0]) == _Likeness.CERTAIN):
+    if len(files) == 1 and (path_is_file(files[0]) or _snapshot_likeness(files[0]) == _Likeness.CERTAIN):
         return files, text
     if len(files) == 1 and _is_backup_url(files[0]) and _is_only_named_like_directory(text):
         return files, text
-    likeness = {word: _likeness(word) for word in words}
+    likeness = {word: _snapshot_likeness(word) for word in words}
     if not files:
         if likeness[text] == _Likeness.CERTAIN or not has_log:
             raise SnapshotError("A search needs a file and a text.", advice=_USAGE)
@@ -59,7 +59,7 @@ def _is_only_named_like_directory(word: str) -> bool:
     return not word.endswith(("/", os.sep, ".")) and os.path.isdir(word)  # noqa: PTH112 - never raises
 
 
-def _likeness(word: str) -> _Likeness:
+def _snapshot_likeness(word: str) -> _Likeness:
     from snapkit.archive.locations import has_backup_suffix
     from snapkit.archive.series_files import has_wildcards, is_pattern, paths_matching
     from snapkit.archive.storage import PACKAGES, describe, is_directory_url

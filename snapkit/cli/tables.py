@@ -68,12 +68,12 @@ def show_rows(
         echo("0 rows")
         return
     names = [name for name in dict.fromkeys([*keys, *first, *rows[0]]) if name in rows[0]]
-    cells = [{name: _text(row[name], name, name in keys) for name in names} for row in rows]
+    cells = [{name: _format_cell(row[name], name, name in keys) for name in names} for row in rows]
     with_short_ids: set[str] = set()
     if sys.stdout.isatty() and columns != "all":
         cells, with_short_ids = _with_short_ids(cells)
-    shown = _chosen(columns, names, keys, cells)
-    titles = _titles(shown, cells)
+    shown = _choose_columns(columns, names, keys, cells)
+    titles = _fit_column_titles(shown, cells)
     if first and set(shown) <= set(keys):  # the key alone is not enough
         shown, titles = names[: len(keys) + len(first)], None
     if titles is None:  # print each row as a list of names and values
@@ -97,7 +97,7 @@ FRACTIONAL_TIME = re.compile(r"^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.\d+Z$")  # tab
 AMOUNTS = re.compile(r"Count|Bytes|Rows|Records|Size|Growth|Copies|First|Last|PerWeek")
 
 
-def _text(value: Any, name: str, is_key: bool) -> str:
+def _format_cell(value: Any, name: str, is_key: bool) -> str:
     """Return a value of the column `name` as text, such as `1,024` for a size and `shop/web` for a key."""
     if value is None:
         return "(none)" if is_key else ""
@@ -124,7 +124,7 @@ def _with_short_ids(rows: list[_Row]) -> tuple[list[_Row], set[str]]:
     return [{name: uuid.sub(r"\1", value) for name, value in row.items()} for row in rows], columns
 
 
-def _chosen(columns: str, names: list[str], keys: Sequence[str], rows: list[_Row]) -> list[str]:
+def _choose_columns(columns: str, names: list[str], keys: Sequence[str], rows: list[_Row]) -> list[str]:
     """Return the columns to show, at least one. `show_rows()` explains `columns`."""
     if columns == "all":
         return names
@@ -132,12 +132,12 @@ def _chosen(columns: str, names: list[str], keys: Sequence[str], rows: list[_Row
     if columns == "filled":
         return filled
     widths = [max(len(name), *(len(row[name]) for row in rows)) for name in filled]
-    while len(widths) > 1 and not _fit(widths):
+    while len(widths) > 1 and not _fits_on_line(widths):
         widths.pop()
     return filled[: len(widths)]
 
 
-def _titles(names: list[str], rows: list[_Row]) -> list[str] | None:
+def _fit_column_titles(names: list[str], rows: list[_Row]) -> list[str] | None:
     """Return the titles of columns, on two lines if necessary. None: even with wrapped cells, the table is too wide."""
     in_one_line = [plain_line(name) for name in names]
     in_two_lines = [re.sub(r"(?<=[a-z])(?=[A-Z])", "\n", name) for name in names]  # such as `NodeName`
@@ -146,12 +146,12 @@ def _titles(names: list[str], rows: list[_Row]) -> list[str] | None:
     for titles in (in_one_line, in_two_lines):
         columns = zip(titles, *([row[name] for name in names] for row in rows), strict=True)
         longest_words = [max((len(word) for text in column for word in text.split()), default=0) for column in columns]
-        if _fit(longest_words):
+        if _fits_on_line(longest_words):
             return titles
     return None
 
 
-def _fit(widths: Sequence[int]) -> bool:
+def _fits_on_line(widths: Sequence[int]) -> bool:
     """Whether columns of these widths fit on a line."""
     return sum(widths) + GAP * len(widths) - 1 <= width()
 

@@ -82,7 +82,9 @@ def timeline(
         if only_actions and not any(filters):
             _show_all_actions(snapshots, raft_log, row_limit(limit))
             return
-        events = _events(snapshots, raft_log, filters, only_actions, is_for_screen=output is None and not json_)
+        events = _filtered_events(
+            snapshots, raft_log, filters, only_actions, is_for_screen=output is None and not json_
+        )
     if output is not None:
         _write(events.head(limit or len(events)), output, format_, overwrite, json_)
     elif json_:
@@ -93,7 +95,7 @@ def timeline(
         _show(events, row_limit(limit))
 
 
-def _events(
+def _filtered_events(
     snapshots: Sequence[Snapshot], log: Log | None, filters: Filters, only_actions: bool, *, is_for_screen: bool
 ) -> pd.DataFrame:
     """Return the events that match all filters, and print a note for each filter that matches nothing."""
@@ -193,7 +195,7 @@ def _show(events: pd.DataFrame, limit: int) -> None:
     rows: list[list[str]] = []
     for event in shown.to_dict("records"):
         index = str(event["Index"] or "")
-        when, what = _when(event), _what(event)
+        when, what = _format_event_time(event), _event_message(event)
         if narrow:
             echo(f"{when}  {event['Kind']}{f'  index {index}' if index else ''}")
             indent = " " * 4
@@ -205,7 +207,7 @@ def _show(events: pd.DataFrame, limit: int) -> None:
     echo(count_summary(len(events), "event", len(shown)))
 
 
-def _what(event: Mapping[Any, Any]) -> str:
+def _event_message(event: Mapping[Any, Any]) -> str:
     """Return the message of an event. For an action, return what the list of actions says, on several lines."""
     from snapkit.snapshot.ids import RUN, UUID
 
@@ -221,7 +223,7 @@ def _what(event: Mapping[Any, Any]) -> str:
     return "\n".join(lines)
 
 
-def _when(event: Mapping[Any, Any]) -> str:
+def _format_event_time(event: Mapping[Any, Any]) -> str:
     """Format the time of an event to the millisecond: a timestamp, or a time range."""
     from snapkit.analysis.timeline import format_time_range
 

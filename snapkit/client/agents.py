@@ -233,12 +233,12 @@ def gossip_key() -> str:
 
 def mutual_tls(certificate: Path, *, http: bool) -> dict[str, Any]:
     """Write a new certificate, and return the block `tls` that requires it for RPC, and optionally for HTTP."""
-    certificate.write_bytes(_certificate())
+    certificate.write_bytes(_create_certificate())
     files = dict.fromkeys(("ca_file", "cert_file", "key_file"), str(certificate))
     return {"rpc": True, "http": http, "verify_https_client": http, **files}
 
 
-def _certificate() -> bytes:
+def _create_certificate() -> bytes:
     """Return a new self-signed certificate with its key, as PEM. Server and client both use it, and trust no other."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization

@@ -76,7 +76,7 @@ def receive(
             received.write(chunk)
             checking.write(chunk)
         announced = digest_of(response.headers.get("Digest", ""))
-        container = _complete(checking.result(), received, announced, place)
+        container = _require_complete(checking.result(), received, announced, place)
     file.flush()
     is_checked, sha256 = announced is not None, written.digest.hex()
     return Saved("", written.size, sha256, is_checked, container.meta, bool(recipients)), container
@@ -116,7 +116,7 @@ def _read_to_end(stream: IO[bytes], place: str, sink: Sink | None) -> Archive | 
         return error
 
 
-def _complete(
+def _require_complete(
     container: Archive | SnapshotError, received: HashingWriter, announced: bytes | None, place: str
 ) -> Archive:
     """Return the archive if it is complete and undamaged, and has the digest that the server announced.

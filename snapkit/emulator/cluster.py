@@ -186,7 +186,7 @@ class SimulatedCluster:
             for_tokens = path.startswith("/v1/acl/token/")
             identity = self._identify(view.state, "" if route.public else secret, for_tokens=for_tokens)
             document = parse_body(body, required=method in ("PUT", "POST") and not route.bodiless)
-            api = self._api(view, host)
+            api = self._make_api(view, host)
             try:
                 return route.handler(api, Request(query, identity, captured, document, secret, bool(body))), api
             except (AttributeError, KeyError, TypeError, ValueError, RecordError) as error:
@@ -212,7 +212,7 @@ class SimulatedCluster:
             headers["X-Nomad-Nexttoken"] = response.next_token
         return response, headers
 
-    def _api(self, view: _View, reached_at: str = "") -> Api:
+    def _make_api(self, view: _View, reached_at: str = "") -> Api:
         """Return the API for one request or another state change."""
         server = replace(view.server, leader=not self.faults.no_leader, reached_at=reached_at)
         snapshot, authority, cache = view.state.snapshot, view.state.authority, view.state.cache
@@ -304,7 +304,7 @@ class SimulatedCluster:
             if not self._heartbeats_are_overdue():  # another request came first
                 return
             try:
-                api = self._api(view)
+                api = self._make_api(view)
                 fail_nodes_except(api, self._initial_nodes)
                 self._apply(view.state, api)
             finally:

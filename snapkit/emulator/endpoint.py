@@ -124,7 +124,7 @@ class Endpoint:
             await self._authorize_snapshot(served, request, restore=True)
         if is_days_endpoint:
             return await self._respond_for_days(days, request, name)
-        if not _secret(request) and path not in OPEN_PATHS:  # reject it before a day is opened
+        if not _request_token(request) and path not in OPEN_PATHS:  # reject it before a day is opened
             await self._require_token(served, request)
         chosen = days.chosen
         try:
@@ -181,7 +181,7 @@ class Endpoint:
             return await self._receive_archive(cluster, request)
         if path not in OPEN_PATHS:
             await self._require_token(cluster, request)
-        secret = _secret(request)
+        secret = _request_token(request)
         max_body = MAX_ANONYMOUS_BODY
         if request.method != "GET" and await run_in_threadpool(cluster.knows, secret):
             max_body = MAX_BODY
@@ -199,7 +199,7 @@ class Endpoint:
 
     async def _require_token(self, cluster: SimulatedCluster, request: HttpRequest) -> None:
         """Reject a request without a known token, regardless of the snapshot's own ACLs."""
-        secret = _secret(request)
+        secret = _request_token(request)
         if self._served.allow_anonymous or cluster.is_session_token(secret):
             return
         is_known = await run_in_threadpool(cluster.knows, secret) if secret else False
@@ -213,7 +213,7 @@ class Endpoint:
     async def _authorize_snapshot(self, cluster: SimulatedCluster, request: HttpRequest, *, restore: bool) -> None:
         """Reject a request whose token may not save a snapshot or, with `restore`, restore one."""
         await self._require_token(cluster, request)
-        if not await run_in_threadpool(cluster.may_snapshot, _secret(request), restore=restore):
+        if not await run_in_threadpool(cluster.may_snapshot, _request_token(request), restore=restore):
             raise ApiError(403, "Permission denied")
 
     def _reject_cross_origin(self, request: HttpRequest) -> None:
@@ -251,7 +251,9 @@ class Endpoint:
         if not re.fullmatch(r"(/[\w.@%~-]+)*", prefix):
             raise ApiError(400, "X-Forwarded-Prefix is not a path")
         name = unquote(path.removeprefix("/ui/"))
-        content, media_type = await run_in_threadpool(web_ui.file, name, prefix, _secret(request), self._served.days)
+        content, media_type = await run_in_threadpool(
+            web_ui.file, name, prefix, _request_token(request), self._served.days
+        )
         if not content:
             raise ApiError(404, "")
         return compressed_response(content, {"Content-Security-Policy": POLICY}, request, media_type=media_type)
@@ -347,15 +349,15 @@ async def _read_body(request: HttpRequest, limit: int) -> bytes:
     return bytes(body)
 
 
-def _secret(request: HttpRequest) -> str:
+def _request_token(request: HttpRequest) -> str:
     """Return the ACL token of a request; "" if it has none."""
     if token := request.headers.get("X-Nomad-Token", "").strip():
         return token
-    credentials = _credentials(request, "bearer").split()
+    credentials = _authorization_value(request, "bearer").split()
     return credentials[0] if credentials else ""
 
 
-def _credentials(request: HttpRequest, scheme: str) -> str:
+def _authorization_value(request: HttpRequest, scheme: str) -> str:
     """Return the Authorization header without its scheme; "" if it has another scheme."""
     sent_scheme, _, credentials = request.headers.get("Authorization", "").partition(" ")
     return credentials if sent_scheme.lower() == scheme else ""
@@ -365,7 +367,7 @@ def _basic_auth_user(request: HttpRequest) -> str:
     """Return the name in `http://monday@127.0.0.1:4646`, which clients send as basic auth; "" if there is none."""
     try:
         return (
-            base64.b64decode(_credentials(request, "basic")).decode().removesuffix(":")
+            base64.b64decode(_authorization_value(request, "basic")).decode().removesuffix(":")
         )  # a timestamp has colons, too
     except ValueError:
         return ""

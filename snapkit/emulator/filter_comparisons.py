@@ -56,20 +56,20 @@ class Value(NamedTuple):
         element = self.type.element or ANY
         match self.kind:
             case "struct":
-                return Value(*_field(self.value, self.type.struct, name), path)
+                return Value(*_field_and_type(self.value, self.type.struct, name), path)
             case "map" if name in content:
                 return Value(content[name], element, path)
             case "map":
                 raise LookupError(f"couldn't find key {quote(name)}")
             case _:  # a list
-                return Value(content[_position(name, len(content))], element, path)
+                return Value(content[_parse_list_index(name, len(content))], element, path)
 
 
 #: In Go, a variable consists of two structs. A filter has to name them, as in `VariableMetadata.Path`.
 _PARTS_OF_VARIABLE = ("VariableMetadata", "VariableData")
 
 
-def _field(value: Mapping[str, Any], struct: str, name: str) -> tuple[Any, Type]:
+def _field_and_type(value: Mapping[str, Any], struct: str, name: str) -> tuple[Any, Type]:
     """Return a field and its type."""
     missing = LookupError(f'couldn\'t find key: struct field with name "{name}"')
     if struct == "VariableEncrypted":
@@ -85,7 +85,7 @@ def _field(value: Mapping[str, Any], struct: str, name: str) -> tuple[Any, Type]
     return content, field.type
 
 
-def _position(text: str, length: int) -> int:
+def _parse_list_index(text: str, length: int) -> int:
     """Parse a position in a list of this length."""
     try:
         number = parse_integer(text)
@@ -242,15 +242,15 @@ def any_of(*tests: Predicate) -> Predicate:
 
 def any_element(selector: Selector, names: tuple[str, ...], inner: Predicate) -> Predicate:
     """Return the predicate for `any X as y { … }` or `any X as i, y { … }`."""
-    return lambda scope: any(inner(each) for each in _scopes(selector, names, scope))
+    return lambda scope: any(inner(each) for each in _element_scopes(selector, names, scope))
 
 
 def every_element(selector: Selector, names: tuple[str, ...], inner: Predicate) -> Predicate:
     """Return the predicate for `all X as y { … }` or `all X as i, y { … }`."""
-    return lambda scope: all(inner(each) for each in _scopes(selector, names, scope))
+    return lambda scope: all(inner(each) for each in _element_scopes(selector, names, scope))
 
 
-def _scopes(selector: Selector, names: tuple[str, ...], scope: Scope) -> Iterator[Scope]:
+def _element_scopes(selector: Selector, names: tuple[str, ...], scope: Scope) -> Iterator[Scope]:
     """Yield a scope for each element of a list or map, with the names bound.
 
     Two names bind the index or key, and the element. A single name binds the element of a list, or the key of a map.

@@ -46,11 +46,11 @@ class Matcher:
 # -- semantic actions of the grammar
 
 
-def _selector(*names: str) -> Selector:
+def _make_selector(*names: str) -> Selector:
     return Selector(names, ".".join(names))
 
 
-def _pointer(text: str) -> Selector:
+def _parse_json_pointer(text: str) -> Selector:
     """Return the selector for a JSON pointer in quotes, such as `"/Meta/owner"`."""
     path = tuple(step.replace("~1", "/").replace("~0", "~") for step in text[1:-1].split("/")[1:])
     return Selector(path, "/".join(path))
@@ -62,7 +62,7 @@ _GO_STRING = re.compile(
 )
 
 
-def _unquoted(text: str) -> str:
+def _unquote_go_string(text: str) -> str:
     """Return the value of a Go string literal, like strconv.Unquote."""
     inner = text[1:-1]
     if text[0] == "`":
@@ -112,14 +112,14 @@ _RULES: Mapping[str, _Rule] = {
     "no_selector": _Rule("value in", syntax_error='rule "match": Invalid selector'),
     "in": _Rule('space no? "in" space', str),
     "selector": _Rule("path / pointer"),
-    "path": _Rule("name part*", _selector),
+    "path": _Rule("name part*", _make_selector),
     "name": _Rule("[a-zA-Z] [a-zA-Z0-9_/]*", str),
     "part": _Rule('"." name / index / "." position'),
     "position": _Rule("digits", str),
     "index": _Rule('"[" _ string _ "]" / no_index / unclosed_index'),
     "no_index": _Rule('"[" _ !string', syntax_error='rule "index": Invalid index'),
     "unclosed_index": _Rule('"[" _ string _', syntax_error='rule "index": Unclosed index expression'),
-    "pointer": _Rule(r'"\"" step* "\""', _pointer),
+    "pointer": _Rule(r'"\"" step* "\""', _parse_json_pointer),
     "step": _Rule(r'"/" [\pL\pN-_.~:|] [\pL\pN-_.~:|]*'),
     "value": _Rule("word / number / string"),
     "word": _Rule("selector", lambda selector: selector.text),  # the value in `Status == running`
@@ -130,7 +130,7 @@ _RULES: Mapping[str, _Rule] = {
     "integer": _Rule('"0" / [1-9] [0-9]*'),
     "digits": _Rule("[0-9] [0-9]*"),
     "string": _Rule("quoted / unterminated"),
-    "quoted": _Rule(r'"`" [^`]* "`" / "\"" [^"]* "\""', _unquoted),
+    "quoted": _Rule(r'"`" [^`]* "`" / "\"" [^"]* "\""', _unquote_go_string),
     "unterminated": _Rule(r'"`" [^`]* EOF / "\"" [^"]* EOF', syntax_error='rule "string": Unterminated string literal'),
     "_": _Rule(r"[ \t\r\n]*"),
     "space": _Rule(r"[ \t\r\n] [ \t\r\n]*"),
@@ -169,11 +169,11 @@ class _Parser:
             furthest = max(self._expected)
             expected = sorted(self._expected[furthest], key=lambda part: (part == "EOF", part))
             alternatives = " or ".join(filter(None, [", ".join(expected[:-1]), expected[-1]]))
-            raise FilterError(f"{self._position(furthest)}: no match found, expected: {alternatives}")
+            raise FilterError(f"{self._format_position(furthest)}: no match found, expected: {alternatives}")
         test: comparisons.Predicate = match[0][0]
         return test
 
-    def _position(self, offset: int) -> str:
+    def _format_position(self, offset: int) -> str:
         """Format a position as in Nomad's errors: `line:column (byte)`."""
         before = self._text[:offset]
         line, column = before.count("\n") + 1, offset - before.rfind("\n")
@@ -226,20 +226,20 @@ class _Parser:
                 results += match[0]
                 end = match[1]
             else:
-                return self._result(_RULES[name], results, start, end)
+                return self._rule_match(_RULES[name], results, start, end)
         return None
 
-    def _result(self, rule: _Rule, results: list[Any], start: int, end: int) -> _Match:
+    def _rule_match(self, rule: _Rule, results: list[Any], start: int, end: int) -> _Match:
         """Return the match of a rule, from the results of its parts. An error rule does not match."""
         if rule.syntax_error:
-            self._syntax_errors.append(f"{self._position(end)}: {rule.syntax_error}")
+            self._syntax_errors.append(f"{self._format_position(end)}: {rule.syntax_error}")
             return None
         if rule.result is None:
             return results, end
         try:
             result = rule.result(*(results or [self._text[start:end]]))
         except FilterError as error:
-            self._syntax_errors.append(f'{self._position(start)}: rule "string": {error.message}')
+            self._syntax_errors.append(f'{self._format_position(start)}: rule "string": {error.message}')
             return [""], end  # like Nomad, continue to find more errors
         if isinstance(result, Selector):
             self.names.update(result.path)

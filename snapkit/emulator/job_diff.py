@@ -28,19 +28,19 @@ _ORDER = {EDITED: 0, ADDED: 1, DELETED: 2, NONE: 3}
 _Pairs: TypeAlias = Iterable[tuple[Any, Any]]
 
 
-def _single(old: Any, new: Any) -> _Pairs:
+def _single_pair(old: Any, new: Any) -> _Pairs:
     return [(old, new)]
 
 
 class _BlockRule(NamedTuple):
     """How the old and the new objects of a block are compared.
 
-    An example is `"DynamicPorts": _BlockRule("Dynamic Port", _by("Label"), omitted="Value IgnoreCollision")`. Ports
-    with the same label are compared. Their diff has the name `Dynamic Port`, and lacks the two omitted fields.
+    For `DynamicPorts`, it is `_BlockRule("Dynamic Port", _pair_by_fields("Label"), omitted="Value IgnoreCollision")`.
+    Ports with the same label are compared. Their diff has the name `Dynamic Port`, and lacks the two omitted fields.
     """
 
     name: str  # the name in the diff
-    pair: Callable[[Any, Any], _Pairs] = _single  # takes the old and the new block
+    pair: Callable[[Any, Any], _Pairs] = _single_pair  # takes the old and the new block
     flat: bool = False  # whether the fields of inner blocks are in the same list
     unchanged: bool = True  # whether unchanged fields appear, too
     omitted: str = ""  # the scalar fields that never appear
@@ -214,7 +214,7 @@ def _by_position(old: Any, new: Any) -> _Pairs:
     return zip_longest(old or (), new or ())
 
 
-def _by(*names: str) -> Callable[[Any, Any], _Pairs]:
+def _pair_by_fields(*names: str) -> Callable[[Any, Any], _Pairs]:
     """Return a function that pairs the objects in which these fields are equal or, if they are empty, all fields."""
 
     def key(item: Object) -> str:
@@ -233,7 +233,7 @@ def _by(*names: str) -> Callable[[Any, Any], _Pairs]:
     return pair
 
 
-_by_content = _by()  # without names, it pairs only objects that are identical
+_by_content = _pair_by_fields()  # without names, it pairs only objects that are identical
 
 
 def _by_similarity(old: Any, new: Any) -> _Pairs:
@@ -305,31 +305,31 @@ _BLOCK_RULES: Mapping[str, _BlockRule] = {
         omitted="CreateIndex ModifyIndex ID Type Target[Job] Target[Group] Target[Namespace]",
     ),
     "SidecarTask": _BlockRule("SidecarTask", omitted="KillTimeout ShutdownDelay"),
-    "Constraints": _BlockRule("Constraint", _by("LTarget", "Operand", "RTarget", "Weight")),
-    "Affinities": _BlockRule("Affinity", _by("LTarget", "Operand", "RTarget", "Weight")),
+    "Constraints": _BlockRule("Constraint", _pair_by_fields("LTarget", "Operand", "RTarget", "Weight")),
+    "Affinities": _BlockRule("Affinity", _pair_by_fields("LTarget", "Operand", "RTarget", "Weight")),
     "Networks": _BlockRule("Network", _by_content, omitted="Device CIDR IP MBits"),
-    "ReservedPorts": _BlockRule("Static Port", _by("Label")),
-    "DynamicPorts": _BlockRule("Dynamic Port", _by("Label"), omitted="Value IgnoreCollision"),
+    "ReservedPorts": _BlockRule("Static Port", _pair_by_fields("Label")),
+    "DynamicPorts": _BlockRule("Dynamic Port", _pair_by_fields("Label"), omitted="Value IgnoreCollision"),
     "DNS": _BlockRule("DNS", _single_with_lists),
     "CNI": _BlockRule("CNIConfig", flat=True),
-    "Devices": _BlockRule("Device", _by("Name")),
+    "Devices": _BlockRule("Device", _pair_by_fields("Name")),
     "Disconnect": _BlockRule("Disconnect", flat=True),
     "Policy": _BlockRule("Policy", flat=True, unchanged=False),
-    "Volumes": _BlockRule("Volume", _by("Name")),
+    "Volumes": _BlockRule("Volume", _pair_by_fields("Name")),
     "VolumeMounts": _BlockRule("VolumeMount", _by_position),
-    "Artifacts": _BlockRule("Artifact", _by("RelativeDest")),
-    "Secrets": _BlockRule("Secret", _by("Name"), flat=True, unchanged=False),
-    "Templates": _BlockRule("Template", _by("DestPath")),
+    "Artifacts": _BlockRule("Artifact", _pair_by_fields("RelativeDest")),
+    "Secrets": _BlockRule("Secret", _pair_by_fields("Name"), flat=True, unchanged=False),
+    "Templates": _BlockRule("Template", _pair_by_fields("DestPath")),
     "Wait": _BlockRule("Template", flat=True),  # Nomad gives it this name
-    "Identities": _BlockRule("Identity", _by("Name")),
+    "Identities": _BlockRule("Identity", _pair_by_fields("Name")),
     "Actions": _BlockRule("Action", _by_position),
     "Links": _BlockRule("Link", _by_position),
-    "Regions": _BlockRule("Region", _by("Name")),
+    "Regions": _BlockRule("Region", _pair_by_fields("Name")),
     "Services": _BlockRule("Service", _by_similarity),
     "Checks": _BlockRule("Check", _by_position),
     "Connect": _BlockRule("ConsulConnect"),
     "Proxy": _BlockRule("ConsulProxy"),
-    "Upstreams": _BlockRule("ConsulUpstreams", _by("DestinationName")),
+    "Upstreams": _BlockRule("ConsulUpstreams", _pair_by_fields("DestinationName")),
     "Expose": _BlockRule("Expose", flat=True),
     "Gateway": _BlockRule("Gateway", flat=True),
 }

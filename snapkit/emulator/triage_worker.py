@@ -61,7 +61,7 @@ class TriageWorker:
                 day.findings = json.loads(line)
         for day in others:
             if day.findings is None:
-                day.findings = _failure("The process was killed, probably because it ran out of memory.")
+                day.findings = _failure_rows("The process was killed, probably because it ran out of memory.")
 
 
 def _write_findings() -> None:
@@ -77,11 +77,11 @@ def _write_findings() -> None:
                 findings = triage(before, after, rules=rules).finding_list
                 rows = [{"Severity": e.severity, "Title": e.title, "What": e.message} for e in findings]
         except SnapshotError as error:
-            rows = _failure(str(error))
+            rows = _failure_rows(str(error))
         print(json.dumps(rows), flush=True)
 
 
-def _failure(reason: str) -> list[dict[str, str]]:
+def _failure_rows(reason: str) -> list[dict[str, str]]:
     return [{"Severity": "unclear", "Title": "Triage failed", "What": reason}]
 
 

@@ -50,7 +50,7 @@ class WebUI:
         self.name = secrets.token_hex(16)  # JupyterLab's proxy verifies this ID before each request
         self._files: dict[str, bytes] = {}
         with ExitStack() as stack:
-            self._load, name = _loader(source or os.environ.get("SNAPKIT_WEB_UI") or None, stack)
+            self._load, name = _make_file_loader(source or os.environ.get("SNAPKIT_WEB_UI") or None, stack)
             if _UI_MARKER not in self._load("index.html"):
                 message, advice = "There is no web UI", "specify a nomad binary, an agent or a directory that has it"
                 raise SnapshotError(message, name, advice)
@@ -78,12 +78,12 @@ class WebUI:
             self._files[name] = content
         media_type = mimetypes.guess_type(name)[0] or "application/octet-stream"
         if not is_asset:
-            content = self._page(content, prefix, token, days)
+            content = self._rewrite_page(content, prefix, token, days)
         elif prefix and name.endswith((".js", ".css")):
             content = content.replace(b"/ui/assets/", f"{prefix}/ui/assets/".encode())
         return content, media_type
 
-    def _page(self, content: bytes, prefix: str, token: str, days: Days | None) -> bytes:
+    def _rewrite_page(self, content: bytes, prefix: str, token: str, days: Days | None) -> bytes:
         """Return the page with snapkit's script, and with URLs that begin with the prefix."""
         attributes = {"prefix": prefix, "banner": self.banner, "token": token}  # web_ui.js reads them
         if days is not None:
@@ -146,7 +146,7 @@ def _blocked_notice(prefix: str) -> str:
     )
 
 
-def _loader(source: str | os.PathLike[str] | None, stack: ExitStack) -> tuple[Callable[[str], bytes], str]:
+def _make_file_loader(source: str | os.PathLike[str] | None, stack: ExitStack) -> tuple[Callable[[str], bytes], str]:
     """Return a function that reads a file of the UI, and the name of its source for messages."""
     if source is not None and path_is_dir(source):
         return partial(_read_file, Path(source).resolve()), str(Path(source).resolve())

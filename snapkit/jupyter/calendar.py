@@ -53,17 +53,17 @@ class BackupCalendar(Browser):
         self._night: Night | None = None  # the selected one
         self._good_night: Night | None = None  # the one with a good backup that was selected last
         self._pair: Sequence[Night] = ()  # the two good nights that the button compares
-        self._calendar = pd.DataFrame(self._weeks(), columns=["Cluster", "Week of", *DAYS], dtype=STR)
+        self._calendar = pd.DataFrame(self._week_rows(), columns=["Cluster", "Week of", *DAYS], dtype=STR)
         self._calendar = self._calendar.set_index(["Cluster", "Week of"])
         self.grid = Grid(self._calendar, on_select=self._on_select, label="Backups by day", by_cell=True)
-        self._lay_out([prose(self._header())], [self.grid.widget], {"Compare": self._compare})
+        self._lay_out([prose(self._header_html())], [self.grid.widget], {"Compare": self._compare})
         self.widget.add_class("snapkit-calendar")
         (self.compare_button,) = self.object_buttons
 
-    def _weeks(self) -> Iterator[list[str]]:
+    def _week_rows(self) -> Iterator[list[str]]:
         """Yield the rows: a cluster, a Monday, and the state of each night."""
         for cluster in sorted({night.cluster for night in self._backups}):
-            for monday in _mondays(night.day for night in self._backups if night.cluster == cluster):
+            for monday in _mondays_spanning(night.day for night in self._backups if night.cluster == cluster):
                 nights = [Night(cluster, monday + timedelta(days=n)) for n in range(7)]
                 yield [cluster, monday.isoformat(), *map(self._state, nights)]
 
@@ -116,7 +116,7 @@ class BackupCalendar(Browser):
         title = f"Backups of {self._night.cluster} on {self._night.day}"
         return Mark(title, facts, [Examined(each.file, "") for each in backups])
 
-    def _header(self) -> str:
+    def _header_html(self) -> str:
         """Return how many backups have each state, and those whose time is unknown, as HTML."""
         backups = [*self._undated, *(backup for night in self._backups.values() for backup in night)]
         counts = Counter(each.verdict for each in backups) + Counter(missing=self._missing_total)
@@ -134,7 +134,7 @@ class BackupCalendar(Browser):
             labels = [label(state, COLOURS.get(state.partition(" ")[0], RED)) if state else "" for state in states]
             rows.append([*map(escaped, index), *labels])
         more = omitted_rows_note(len(self._calendar), MAX_STATIC, " weeks")
-        return self._header() + table(rows, ("Cluster", "Week of", *DAYS)) + more
+        return self._header_html() + table(rows, ("Cluster", "Week of", *DAYS)) + more
 
 
 def _by_night(catalog: Catalog) -> tuple[dict[Night, list[Backup]], list[Backup]]:
@@ -155,7 +155,7 @@ def _undated_line(backup: Backup) -> str:
     return f"{backup.file}: {backup.verdict}, its time is unknown"
 
 
-def _mondays(days: Iterable[date]) -> list[date]:
+def _mondays_spanning(days: Iterable[date]) -> list[date]:
     """Return the Mondays from the first day to the last, the newest first. Gaps of more than a year are omitted."""
     mondays = {day - timedelta(days=day.weekday()) for day in days}
     for before, after in pairwise(sorted(mondays)):

@@ -98,12 +98,12 @@ class RowReader:
 
     def _read(self, place: Place) -> ShownRows:
         if place.why:
-            return ShownRows(pd.DataFrame(), explanation=self._why(*place.why))
+            return ShownRows(pd.DataFrame(), explanation=self._why_html(*place.why))
         if place.query:
             hits = self._snapshot.search(place.query, ignore_case=True, reveal=self._reveal)
             return ShownRows(hits.drop(columns=KEY_TEXT), note_on_unread(self._snapshot))
         if place.table == PLACEMENTS:
-            return self._placements()
+            return self._placement_rows()
         if place.table == PERMISSIONS:
             return ShownRows(permissions(self._snapshot)[["Kind", "Name", "May", "Through", "Valid", "ID"]])
         if place.table in FLAT_TABLES:
@@ -111,10 +111,10 @@ class RowReader:
             ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID")]  # long and rarely needed, so last
             return ShownRows(frame[[*frame.columns.drop(ids), *ids]])
         if place.table:
-            return self._table(place)
+            return self._table_rows(place)
         return ShownRows(pd.DataFrame())  # the overview
 
-    def _why(self, namespace: str, job: str) -> str:
+    def _why_html(self, namespace: str, job: str) -> str:
         """Return `why()` for a job as HTML, from this snapshot and the earlier ones in its directory."""
         snapshot = self._snapshot
         others = neighbours(snapshot)
@@ -131,7 +131,7 @@ class RowReader:
         subjects = [f"jobs/{explanation.job}", *(change.place for change in explanation.changes)]
         return with_links(html, self._workload, subjects)
 
-    def _placements(self) -> ShownRows:
+    def _placement_rows(self) -> ShownRows:
         """Return how many allocations of each job run on each node."""
         counts = placements(self._snapshot, self._workload)
         note = ""
@@ -140,7 +140,7 @@ class RowReader:
             counts = counts[counts.sum().nlargest(MAX_NODES).index]
         return ShownRows(counts.astype("Int64").mask(counts == 0), note)
 
-    def _table(self, place: Place) -> ShownRows:
+    def _table_rows(self, place: Place) -> ShownRows:
         """Return the default columns of a table, with those that the place adds, or all that are not nested."""
         usual = sorted(getattr(table_type(place.table), "columns", ()), key=lambda name: name not in FIRST)
         columns: tuple[str, ...] | None = None  # all that are not nested

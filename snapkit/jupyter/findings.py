@@ -49,14 +49,14 @@ class ReportBrowser(Browser):
         rows = [strip([self.view]), self.grid.widget]
         if not self._all:
             rows = [prose("<p>No findings.</p>"), hide_static()]  # as a grid does
-        head = [prose(_header(report))]
+        head = [prose(_header_html(report))]
         if not report.ok and path_is_file(report.source) and not NOT_SALVAGED & {each.check for each in self._all}:
-            head.append(button("Salvage intact records", lambda: self.answer(self._salvaged)))
+            head.append(button("Salvage intact records", lambda: self.answer(self._salvage_and_browse)))
         self._lay_out(head, rows, {"Show the object": self._snapshot_at_object})
         self._update_rows()
         self.view.observe(lambda _: self._update_rows(), "value")
 
-    def _salvaged(self) -> Browser:
+    def _salvage_and_browse(self) -> Browser:
         """Write the intact records as a new file in this directory, and return its browser."""
         with open_snapshot(self.report.source, salvage=True) as snapshot:
             stem = snapshot_stem(self.report.source)
@@ -81,7 +81,7 @@ class ReportBrowser(Browser):
             self.view.value = "every"
             self._update_rows(f"Check={finding.check} Severity={finding.severity}")
             return
-        self.tell(_finding(finding), leads_on=bool(self.location()[1]))
+        self.tell(_finding_html(finding), leads_on=bool(self.location()[1]))
 
     def location(self) -> tuple[str, str]:
         place = self._findings[self.grid.selected or 0].place
@@ -103,25 +103,25 @@ class ReportBrowser(Browser):
         return plain_line(f"<ReportBrowser {self.report.source}: {self.report.summary}>")
 
     def to_html(self) -> str:
-        parts = [_header(self.report)]
+        parts = [_header_html(self.report)]
         for severity in SEVERITIES:
             findings = [finding for finding in self._all if finding.severity == severity]
             if findings:
                 kinds = by_kind(findings)
                 name = label(counted(len(findings), severity), COLOURS[severity])
                 parts.append(f"<p>{name}: {MEANINGS[severity]}</p>")
-                parts += [_finding(first, others) for first, *others in kinds[:MAX_STATIC]]
+                parts += [_finding_html(first, others) for first, *others in kinds[:MAX_STATIC]]
                 parts.append(omitted_rows_note(len(kinds), MAX_STATIC, " kinds"))
         return "".join(parts)
 
 
-def _header(report: Report) -> str:
+def _header_html(report: Report) -> str:
     """Return the verdict, and what was checked."""
     facts = render("facts.html", pairs=report.facts())
     return f"{render('verdict.html', report=report)}<details><summary>What was checked</summary>{facts}</details>"
 
 
-def _finding(finding: Finding, others: Sequence[Finding] = ()) -> str:
+def _finding_html(finding: Finding, others: Sequence[Finding] = ()) -> str:
     """Return a finding as HTML, and the locations of others of the same kind."""
     places = "; ".join(each.place for each in (finding, *others[: MAX_STATIC - 1]))
     if len(others) >= MAX_STATIC:

@@ -158,7 +158,7 @@ class Grid:
         file = io.StringIO()
         lines = csv.writer(file, {"tsv": "excel-tab", "csv": "excel"}[form], lineterminator="\n")
         lines.writerow(self.columns)
-        lines.writerows(zip(*(map(_exported, column) for column in columns), strict=True))
+        lines.writerows(zip(*(map(_export_text, column) for column in columns), strict=True))
         return file.getvalue()
 
     # -- the visible rows
@@ -283,7 +283,7 @@ def filter_rows(frame: pd.DataFrame, filter: str) -> pd.DataFrame:
     return frame[matching(columns(frame), len(frame), filter)]
 
 
-def _exported(value: Any) -> str:
+def _export_text(value: Any) -> str:
     """Return an untruncated value as a string, escaped against formula injection."""
     if isinstance(value, str):
         return sanitize_cell(value)

@@ -28,8 +28,8 @@ def selection_code(frame: pd.DataFrame, filter: str) -> str | None:
     try:
         if is_condition(filter):
             condition = parse_condition(filter, [column.name for column in writer.columns])
-            return f"rows[{condition.fold(writer.comparison, _joined)}]"
-        return f"rows[{_joined('and', [writer.term(term) for term in terms(filter)])}]"
+            return f"rows[{condition.fold(writer.comparison, _join_conditions)}]"
+        return f"rows[{_join_conditions('and', [writer.term(term) for term in terms(filter)])}]"
     except (_NoPandasError, SnapshotError):  # the filter may be invalid
         return None
 
@@ -48,7 +48,7 @@ def sorting_code(column: Column, descending: bool) -> str:
     return f"rows = rows.sort_values({column.name!r}{options}, kind='stable')"
 
 
-def _joined(word: str, parts: Sequence[str]) -> str:
+def _join_conditions(word: str, parts: Sequence[str]) -> str:
     if word == "not":
         return f"~({parts[0]})"
     if len(parts) == 1:
@@ -67,13 +67,15 @@ class _Writer:
         """Return the code of a part of a filter, such as `web` or `Priority>50`."""
         if not term.sign:
             matching = [column for column in self.columns if column.contains(term.text).any()]
-            return _joined("or", [self._contains(column, term.text) for column in matching or self.columns[:1]])
-        return condition_of(term, self.columns).fold(self.comparison, _joined)
+            return _join_conditions(
+                "or", [self._contains(column, term.text) for column in matching or self.columns[:1]]
+            )
+        return condition_of(term, self.columns).fold(self.comparison, _join_conditions)
 
     def comparison(self, name: str, sign: str, value: Any) -> str:
         """Return the code that compares a column with a value, with the result of a condition for missing values."""
         column = self._column(name)
-        values = self._values(column)
+        values = self._column_expression(column)
         if value is None and sign == "=" and column.kind != "object":
             return f"{values}.isna()"
         kind = {str: "text", int: "number", float: "number", bool: "boolean"}.get(type(value))
@@ -94,7 +96,7 @@ class _Writer:
         if column.kind not in ("text", "number") or (column.kind == "number" and not word.isdigit()):
             raise _NoPandasError
         as_text = "" if column.kind == "text" else ".astype(str)"
-        return f"{self._values(column)}{as_text}.str.contains({word!r}, case=False, regex=False)"
+        return f"{self._column_expression(column)}{as_text}.str.contains({word!r}, case=False, regex=False)"
 
     def _column(self, name: str) -> Column:
         for column in self.columns:
@@ -102,7 +104,7 @@ class _Writer:
                 return column
         raise _NoPandasError
 
-    def _values(self, column: Column) -> str:
+    def _column_expression(self, column: Column) -> str:
         if column.name in self._in_index:
             return f"rows.index.get_level_values({column.name!r})"
         return f"rows[{column.name!r}]"

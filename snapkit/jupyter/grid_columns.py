@@ -71,9 +71,11 @@ class Column:
     def cells(self, positions: Positions) -> list[Cell]:
         """Return the cells at some positions."""
         values = self.series.iloc[positions]
-        return ["" if missing else self._cell(value) for value, missing in zip(values, values.isna(), strict=True)]
+        return [
+            "" if missing else self._format_cell(value) for value, missing in zip(values, values.isna(), strict=True)
+        ]
 
-    def _cell(self, value: Any) -> Cell:
+    def _format_cell(self, value: Any) -> Cell:
         match self.kind, self.name:
             case "time", _:
                 full = format_iso_exact(value)
@@ -111,7 +113,7 @@ class Column:
         """Return for each value whether its text contains a word, ignoring case."""
         if self.kind == "object":  # converting all values at once can use too much memory
             return np.array([word.casefold() in text_of(value).casefold() for value in self.series], dtype=bool)
-        return np.asarray(self._strings.str.contains(self._normalized(word), case=False, regex=False), dtype=bool)
+        return np.asarray(self._strings.str.contains(self._normalize_word(word), case=False, regex=False), dtype=bool)
 
     @cached_property
     def compared(self) -> pd.Series[Any]:
@@ -133,7 +135,7 @@ class Column:
                 return self.series.map(text_of).astype(STR)
         return self.series.astype(STR).str.removesuffix(".0")
 
-    def _normalized(self, word: str) -> str:
+    def _normalize_word(self, word: str) -> str:
         """Normalize a word of a filter like `_strings`, so that `1,000`, `22:08:21Z` and `true` are found."""
         match self.kind:
             case "number":
@@ -314,7 +316,7 @@ def text_of(value: Any) -> str:
         case str():
             return plain_line(value)
         case bytes():
-            return _bytes(value)
+            return _format_bytes(value)
         case tuple():
             return "/".join(map(text_of, value))
         case list() if all(isinstance(each, str) for each in value):
@@ -333,7 +335,7 @@ def text_of(value: Any) -> str:
     return plain_line(str(value))
 
 
-def _bytes(value: bytes) -> str:
+def _format_bytes(value: bytes) -> str:
     """Return printable bytes, such as a masked secret, as text. Return others as hexadecimal digits and a size."""
     text = value.decode("ascii", "replace")
     if text.isprintable() and "\N{REPLACEMENT CHARACTER}" not in text:

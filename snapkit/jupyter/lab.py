@@ -74,14 +74,14 @@ def require_lab(arguments: list[str]) -> None:
     if importlib.util.find_spec("jupyterlab") is None:
         advice = how_to_install("jupyterlab", "ipywidgets", "anywidget", "matplotlib")
         raise SnapshotError("JupyterLab is not installed", advice=advice)
-    if sys.platform != "win32" and os.geteuid() == 0 and "allow_root" not in map(_option, arguments):
+    if sys.platform != "win32" and os.geteuid() == 0 and "allow_root" not in map(_option_setting, arguments):
         raise SnapshotError("JupyterLab does not start as root", advice="Add --allow-root, or use another account.")
 
 
 def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:
     """Return the command that starts JupyterLab with a directory of notebooks."""
     require_lab(arguments)
-    given = {_option(argument) for argument in arguments if argument.startswith("--")}
+    given = {_option_setting(argument) for argument in arguments if argument.startswith("--")}
     start = f"/{START}" if path_exists(notebooks / START) else ""
     root = notebooks.parent.absolute()
     options = [
@@ -94,11 +94,11 @@ def lab_command(notebooks: Path, arguments: list[str]) -> list[str]:
         f"--LabApp.extra_labextensions_path={Path(__file__).parent / 'labextensions'}",
     ]
     # JupyterLab rejects duplicate options.
-    options = [option for option in options if _option(option) not in given]
+    options = [option for option in options if _option_setting(option) not in given]
     return [sys.executable, "-P", "-m", "jupyterlab", *options, *arguments]  # -P: no imports from the working directory
 
 
-def _option(argument: str) -> str:
+def _option_setting(argument: str) -> str:
     """Return the setting that an option of JupyterLab changes: `ip` for `--ip=::1` and for `--ServerApp.ip=::1`."""
     name = argument.partition("=")[0].lstrip("-").rpartition(".")[2].replace("-", "_")
     if name == "notebook_dir":  # its former name

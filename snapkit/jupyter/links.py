@@ -23,7 +23,7 @@ def with_links(fragment: str, workload: ClusterHealth, subjects: Collection[str]
     `subjects` are the paths of the objects that the text is about, such as `nodes/ID`. A name that may be an English
     word is a button only for these.
     """
-    targets = _targets(workload)
+    targets = _link_targets(workload)
 
     def link(token: re.Match[str]) -> str:
         name = token[0]
@@ -37,7 +37,7 @@ def with_links(fragment: str, workload: ClusterHealth, subjects: Collection[str]
     return _TOKEN.sub(link, fragment)
 
 
-def _targets(workload: ClusterHealth) -> dict[str, tuple[str, ...]]:
+def _link_targets(workload: ClusterHealth) -> dict[str, tuple[str, ...]]:
     """Return the table and the key of jobs and nodes by name. A name that several have is omitted."""
     named: list[tuple[str, tuple[str, ...]]] = []
     with suppress(SnapshotError):  # the overview reports damaged records

@@ -104,7 +104,7 @@ class RecordReader:
             if count != 0:
                 related_tables.append((title, *relation))
         tree = TreeBuilder(partial(self._find_link, record), self._reveal)
-        state, tone, reason = self._health(record, value)
+        state, tone, reason = self._health_and_reason(record, value)
         return {
             "title": plain_line(shorten(str(self._with_name(record)))),
             "table": plain_line(record.table),
@@ -116,18 +116,18 @@ class RecordReader:
             "tone": tone,
             "note": plain_line(shorten(reason)),
             "related": related_tables,
-            "summary": self._summary(record),
+            "summary": self._summary_sections(record),
             "nodes": tree.build(value, record_kind(record.table)),
             "path": path,
             "recoverable": bool(record.key) and self._is_file and is_recoverable(record.table, record.key),
         }
 
-    def _summary(self, record: Record) -> list[Section]:
+    def _summary_sections(self, record: Record) -> list[Section]:
         with suppress(SnapshotError):  # a damaged record of the table must not hide this one
             return self._summaries.read(record.table, record.key)
         return []
 
-    def _health(self, record: Record, value: Any) -> tuple[str, Tone, str]:
+    def _health_and_reason(self, record: Record, value: Any) -> tuple[str, Tone, str]:
         """Return the health of a job, a node or a failed allocation, its tone, and the reason."""
         with suppress(SnapshotError):
             if record.table == "jobs" and (job := self._workload.jobs.get((record.key[0], record.key[1]))):
@@ -245,10 +245,10 @@ class TreeBuilder:
     def build(self, value: Any, kind: Type) -> list[Node]:
         """Return the nodes of a record."""
         if isinstance(value, dict | list):
-            return self._nodes(value, Spec(kind), "", MAX_DEPTH)
+            return self._build_children(value, Spec(kind), "", MAX_DEPTH)
         return [self._node("", value, Spec(kind), "", MAX_DEPTH)]
 
-    def _nodes(self, value: dict[str, Any] | list[Any], spec: Spec, namespace: str, depth: int) -> list[Node]:
+    def _build_children(self, value: dict[str, Any] | list[Any], spec: Spec, namespace: str, depth: int) -> list[Node]:
         """Return a node for each entry of a list or map. The empty entries of a map are in one node at the end."""
         if depth == 0:
             return [_note(f"nested more than {MAX_DEPTH} levels deep. snapshot.get() returns the full object.")]
@@ -276,8 +276,11 @@ class TreeBuilder:
         """Return the node of an entry, with those inside it."""
         node: Node = {"name": plain_line(shorten(name))}
         if isinstance(value, dict | list):
-            return node | {"text": _summary(value), "nodes": self._nodes(value, spec, namespace, depth - 1)}
-        node |= _scalar(value, spec, self._reveal)
+            return node | {
+                "text": _summarize_container(value),
+                "nodes": self._build_children(value, spec, namespace, depth - 1),
+            }
+        node |= _scalar_node(value, spec, self._reveal)
         target = self._find_link(spec.field, value, namespace)
         if target is not None:
             node["link"] = [target.table, *target.key]
@@ -298,23 +301,23 @@ def _specs_by_json(struct: str) -> Mapping[str, Spec]:
     return {str(field.json): Spec(field.type, f"{struct}.{field.name}", field.time_unit) for field in known}
 
 
-def _summary(value: Any) -> str:
+def _summarize_container(value: Any) -> str:
     """Return the content of a list or map in a few words."""
     if not value:
         return "none"
     if isinstance(value, list):
         if all(isinstance(each, str | int | float) for each in value):
-            return _few(value)
+            return _join_first_values(value)
         if len(value) > 1:
             return f"{len(value):,} entries"
         return "1 entry"
     for name in ("Name", "ID", "Path", "Type"):
         if isinstance(value.get(name), str) and value[name]:
             return plain_line(value[name][:80])
-    return _few(list(value))
+    return _join_first_values(list(value))
 
 
-def _few(values: Sequence[Any]) -> str:
+def _join_first_values(values: Sequence[Any]) -> str:
     """Return the first of some values or names."""
     few = ", ".join(plain_line(shorten(str(each))) for each in values[:4])
     if len(values) > 4 or len(few) > 80:
@@ -322,7 +325,7 @@ def _few(values: Sequence[Any]) -> str:
     return few
 
 
-def _scalar(value: Any, spec: Spec, reveal: bool) -> Node:
+def _scalar_node(value: Any, spec: Spec, reveal: bool) -> Node:
     """Return the part of a node that shows a scalar."""
     match value:
         case None:
@@ -340,7 +343,7 @@ def _scalar(value: Any, spec: Spec, reveal: bool) -> Node:
         case str() if spec.type.kind == "time" and value:
             return _time_node(value, "")
         case str():
-            return _text(value, reveal)
+            return _text_node(value, reveal)
     return {"text": plain_line(str(value))}
 
 
@@ -357,7 +360,7 @@ def _time_node(value: Any, unit: str) -> Node:
     return {"text": format_iso(stamp), "hint": full, "moment": stamp.timestamp() * 1000}
 
 
-def _text(value: str, reveal: bool) -> Node:
+def _text_node(value: str, reveal: bool) -> Node:
     """Return the node of a string, which may be long or a masked secret."""
     if not value:
         return {"text": '""'}

@@ -68,17 +68,19 @@ def purge_node_command(*node_ids: str) -> str:
 
 def save_disk_command(allocation: str) -> str:
     """Return the command for a node that saves a sticky disk: `alloc/data`, and `local` of each task."""
-    return f"(umask 077 && cd {_directory(allocation)} && tar -cf {_saved_disk(allocation)} alloc/data */local)"
+    return (
+        f"(umask 077 && cd {_alloc_dir_shell_word(allocation)} && tar -cf {_saved_disk(allocation)} alloc/data */local)"
+    )
 
 
 def put_disk_command(saved_from: str, allocation: str) -> str:
     """Return the command for a node that replaces the disk of an allocation with the saved disk of another."""
-    target = _directory(allocation)
+    target = _alloc_dir_shell_word(allocation)
     # Stale files must not stay between the newer ones: a database would read both.
     return f"mkdir -p {target} && tar --numeric-owner --recursive-unlink -C {target} -xpf {_saved_disk(saved_from)}"
 
 
-def _directory(allocation: str) -> str:
+def _alloc_dir_shell_word(allocation: str) -> str:
     return f'"${{DATA_DIR:?}}"/{shlex.quote(f"alloc/{allocation}")}'
 
 

@@ -17,11 +17,13 @@ def screen_details(screen: PlanScreen, commands_file: Path | None) -> Iterator[D
     """Yield all but the title, the alternative and the decision. Without a file, the commands are shown."""
     if screen.lock_out:
         yield screen.lock_out
-    yield from _details([*screen.errors, *screen.preface, *screen.losses])
+    yield from _lines_to_details([*screen.errors, *screen.preface, *screen.losses])
     yield Table("Jobs", screen.table.columns, screen.table.rows, always_open=True)
-    yield from _details(screen.rest)
+    yield from _lines_to_details(screen.rest)
     yield from screen.table.footnotes
-    yield from _details([*screen.relocations, *screen.warnings, *with_recipe_file(screen.steps, commands_file)])
+    yield from _lines_to_details(
+        [*screen.relocations, *screen.warnings, *with_recipe_file(screen.steps, commands_file)]
+    )
     if commands_file is None and screen.commands:
         yield Code("\n".join(to_paste(screen.commands)))
     if screen.undo:
@@ -34,14 +36,14 @@ def outcome_details(outcome: Outcome) -> Iterator[Detail]:
     if screen is None:
         return
     file = write_commands(outcome)
-    yield from _details(screen.result)
+    yield from _lines_to_details(screen.result)
     yield Table("Jobs that are not back", JOB_COLUMNS, screen.jobs, always_open=True)
-    yield from _details([*screen.warnings, *screen.step_lines(file)])
+    yield from _lines_to_details([*screen.warnings, *screen.step_lines(file)])
     if commands := screen.shown_commands(file):
         yield Code("\n".join(commands))
 
 
-def _details(lines: Iterable[Line]) -> Iterator[Detail]:
+def _lines_to_details(lines: Iterable[Line]) -> Iterator[Detail]:
     for text, kind in lines:
         if kind == "command":
             yield Code(text)

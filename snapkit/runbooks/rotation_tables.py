@@ -20,13 +20,13 @@ def rotation_tasks(rows: Sequence[RotationRow]) -> list[str]:
     tasks = []
     if to_review := [row for row in rows if row.step == "review"]:
         names = listed([row.name for row in to_review], 5)
-        tasks.append(f"Review {_counts(to_review)}, because each can be a way back in: {names}.")
+        tasks.append(f"Review {_describe_counts(to_review)}, because each can be a way back in: {names}.")
     if to_rotate := [row for row in rows if row.step == "rotate"]:
-        tasks.append(f'Rotate {_counts(to_rotate)}. The step "{LIST}" has the order, and says how.')
+        tasks.append(f'Rotate {_describe_counts(to_rotate)}. The step "{LIST}" has the order, and says how.')
     return tasks
 
 
-def _counts(rows: Sequence[RotationRow]) -> str:
+def _describe_counts(rows: Sequence[RotationRow]) -> str:
     """Return the number of objects of each kind, such as `2 tokens, 1 root key`."""
     kinds = Counter(row.kind for row in rows)
     return ", ".join(counted(count, kind) for kind, count in kinds.items())

@@ -25,8 +25,8 @@ def objects_line(deleted: Sequence[tuple[str, ...]]) -> str:
             selectors.add(key_text(key))
     if not selectors:
         return ""
-    return f"objects = [{', '.join(map(_literal, sorted(selectors)))}]"
+    return f"objects = [{', '.join(map(_python_literal, sorted(selectors)))}]"
 
 
-def _literal(text: str) -> str:
+def _python_literal(text: str) -> str:
     return json.dumps(text, ensure_ascii=False) if text.isprintable() else repr(text)

@@ -60,7 +60,7 @@ def summarize(
         practice: Whether this is a practice run.
         follow_ups: Tasks that belong to no verdict, and don't keep the run open.
     """
-    failed = _titles(verdicts, "failed")
+    failed = _titles_with_status(verdicts, "failed")
     not_run = [title for title in goal.steps if title not in verdicts]
     open_tasks = [*_tasks_that_keep_it_open(goal, verdicts), *tasks]
     is_open = bool(not_run or open_tasks)
@@ -68,12 +68,12 @@ def summarize(
     status: Status = "ok"
     if failed or not verdicts:
         status = "failed"
-    elif is_open or _titles(verdicts, "warning"):
+    elif is_open or _titles_with_status(verdicts, "warning"):
         status = "warning"
 
     todo = list(open_tasks)
     if not_run:
-        todo.append(f"Run the steps that did not run: {_quoted(not_run)}.")
+        todo.append(f"Run the steps that did not run: {_join_quoted(not_run)}.")
     for verdict in verdicts.values():
         if verdict.status != "warning":  # These are follow-ups, which don't keep the run open.
             todo += verdict.todo
@@ -86,8 +86,8 @@ def summarize(
     if warnings := [(title, verdicts[title].text) for title in _warnings_without_task(goal, verdicts)]:
         details.append(Table("Earlier warnings", ("Step", "Result at that time"), warnings))
 
-    headline = _headline(goal, verdicts, not_run, has_open_tasks=bool(open_tasks), practice=practice)
-    text = " ".join([headline, *_account(goal, verdicts, writes)])
+    headline = _summary_headline(goal, verdicts, not_run, has_open_tasks=bool(open_tasks), practice=practice)
+    text = " ".join([headline, *_describe_run(goal, verdicts, writes)])
     heading = STILL_TO_DO if is_open else FOLLOW_UP
     if practice and not failed and not not_run:
         heading = "A real run would leave these tasks to you"
@@ -106,17 +106,17 @@ def summarize(
 
 def _needs_action(verdicts: Mapping[str, Verdict]) -> bool:
     """Whether the run has stopped, and only for the operator."""
-    stopped = _titles(verdicts, "failed")
+    stopped = _titles_with_status(verdicts, "failed")
     return bool(stopped) and all(verdicts[title].needs_action for title in stopped)
 
 
 def _tasks_that_keep_it_open(goal: Goal, verdicts: Mapping[str, Verdict]) -> list[str]:
     """Return the tasks that follow from failed steps, and then those from warnings."""
     tasks = []
-    for title in _titles(verdicts, "failed"):
+    for title in _titles_with_status(verdicts, "failed"):
         state = "waits for you" if verdicts[title].needs_action else "failed"
         tasks.append(f'Repeat the step "{title}", which {state}: {verdicts[title].text}')
-    for title in _titles(verdicts, "warning"):
+    for title in _titles_with_status(verdicts, "warning"):
         verdict = verdicts[title]
         if verdict.todo:
             tasks += verdict.todo
@@ -125,14 +125,14 @@ def _tasks_that_keep_it_open(goal: Goal, verdicts: Mapping[str, Verdict]) -> lis
     return tasks
 
 
-def _headline(
+def _summary_headline(
     goal: Goal, verdicts: Mapping[str, Verdict], not_run: Sequence[str], *, has_open_tasks: bool, practice: bool
 ) -> str:
     missed = "The practice run is not complete" if practice else goal.missed
-    if failed := _titles(verdicts, "failed"):
+    if failed := _titles_with_status(verdicts, "failed"):
         if _needs_action(verdicts):
-            return f"{missed}: the run waits for you at {_quoted(failed)}."
-        return f"{missed}: {_quoted(failed)} failed."
+            return f"{missed}: the run waits for you at {_join_quoted(failed)}."
+        return f"{missed}: {_join_quoted(failed)} failed."
     if not verdicts:
         return f"{missed}: no step has run."
     if not_run:
@@ -144,26 +144,28 @@ def _headline(
     return f"{goal.reached}."
 
 
-def _account(goal: Goal, verdicts: Mapping[str, Verdict], writes: str) -> list[str]:
+def _describe_run(goal: Goal, verdicts: Mapping[str, Verdict], writes: str) -> list[str]:
     """Return the sentences that say what the run has done, and what it has not."""
     sentences = [verdict.outcome for verdict in verdicts.values() if verdict.outcome]
     if writes:
         sentences.append(writes)
-    if not_tried := _titles(verdicts, "not tried"):
-        sentences.append(f"Not tried: {_quoted(not_tried)}.")
+    if not_tried := _titles_with_status(verdicts, "not tried"):
+        sentences.append(f"Not tried: {_join_quoted(not_tried)}.")
     if without_task := _warnings_without_task(goal, verdicts):
-        sentences.append(f"There were warnings in {_quoted(without_task)}.")
+        sentences.append(f"There were warnings in {_join_quoted(without_task)}.")
     return sentences
 
 
 def _warnings_without_task(goal: Goal, verdicts: Mapping[str, Verdict]) -> list[str]:
     """Return the titles of these steps. The other warnings appear as tasks."""
-    return [title for title in _titles(verdicts, "warning") if title in goal.steps and not verdicts[title].todo]
+    return [
+        title for title in _titles_with_status(verdicts, "warning") if title in goal.steps and not verdicts[title].todo
+    ]
 
 
-def _titles(verdicts: Mapping[str, Verdict], status: Status) -> list[str]:
+def _titles_with_status(verdicts: Mapping[str, Verdict], status: Status) -> list[str]:
     return [title for title, verdict in verdicts.items() if verdict.status == status]
 
 
-def _quoted(titles: Iterable[str]) -> str:
+def _join_quoted(titles: Iterable[str]) -> str:
     return ", ".join(f'"{title}"' for title in titles)

@@ -51,8 +51,8 @@ def check_unknown_parameters(known: Collection[str], narrowing: Collection[str],
         not_passed -= {"confirm", "work"}  # The drill has both, but ignores them.
     ignored = sorted(unknown.difference(known))
     for name in ignored:
-        key = _plain(name)
-        value = _plain(variables.get(name))
+        key = _normalize_name(name)
+        value = _normalize_name(variables.get(name))
         meant = [each for each in sorted(not_passed) if _is_near_miss(key, each)]
         if meant and value not in _UNSET:
             advice = f"If you mean `{meant[0]}`, pass that instead."
@@ -97,20 +97,20 @@ def _used_names(cells: Iterable[str]) -> set[str]:
     return names
 
 
-def _plain(value: object) -> str:
+def _normalize_name(value: object) -> str:
     return str(value).strip().lower().replace("_", "").replace("-", "")
 
 
-def _stems(key: str) -> set[str]:
+def _name_stems(key: str) -> set[str]:
     """Return a name as it is, and without its prefix or its suffix."""
     return {key, *map(key.removeprefix, _PREFIXES), *map(key.removesuffix, _SUFFIXES)}
 
 
 def _is_near_miss(key: str, parameter: str) -> bool:
     """Whether a name is a parameter with a typo, or without its last word, as `max_age` is for `max_age_hours`."""
-    right = _plain(parameter)
-    shortened = _plain(parameter.rsplit("_", 1)[0])
-    for stem in _stems(key):
+    right = _normalize_name(parameter)
+    shortened = _normalize_name(parameter.rsplit("_", 1)[0])
+    for stem in _name_stems(key):
         has_same_letters = sorted(stem) == sorted(right)
         if stem == shortened or has_same_letters or SequenceMatcher(None, stem, right).ratio() >= _MIN_SIMILARITY:
             return True
@@ -119,11 +119,11 @@ def _is_near_miss(key: str, parameter: str) -> bool:
 
 def _asks_for_no_change(key: str, value: str) -> bool:
     if key in _MODES:
-        return not _stems(value).isdisjoint(_DRY_RUNS + _TRIALS)
+        return not _name_stems(value).isdisjoint(_DRY_RUNS + _TRIALS)
     if value in _FALSE:
-        return not _stems(key).isdisjoint(_WRITES)
+        return not _name_stems(key).isdisjoint(_WRITES)
     if value not in _UNSET and any(_is_near_miss(key, name) for name in _DRY_RUNS):
         return True
-    is_trial = not _stems(key).isdisjoint(_TRIALS + _CHECKS)
+    is_trial = not _name_stems(key).isdisjoint(_TRIALS + _CHECKS)
     is_negated_write = any(key in (f"no{name}", f"skip{name}") for name in _WRITES)
     return value in _TRUE and (is_trial or is_negated_write)

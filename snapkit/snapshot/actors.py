@@ -59,7 +59,7 @@ def job_registrations(
         parent_exists = version.parent is not None and (key[0], version.parent) in jobs
         if isinstance(key[2], int) and not parent_exists:
             versions.append(version)
-    yield from _references("job_versions", versions, snapshot)
+    yield from _actor_references("job_versions", versions, snapshot)
 
 
 def references_from_alloc_copies(snapshot: Snapshot) -> Iterator[ActorReference]:
@@ -83,7 +83,7 @@ def references_from_alloc_copies(snapshot: Snapshot) -> Iterator[ActorReference]
         version = _read_version(key, copy, found_in=(text_field(alloc.get(b"ID")),))
         if (*key, version.created) not in existing:
             deleted.setdefault((*key, version.created), version)
-    yield from _references("allocs", deleted.values(), snapshot)
+    yield from _actor_references("allocs", deleted.values(), snapshot)
 
 
 class _Version(NamedTuple):
@@ -121,13 +121,13 @@ def _read_version(key: tuple[Any, ...], job: Mapping[bytes, Any], found_in: tupl
     )
 
 
-def _references(table: str, versions: Iterable[_Version], snapshot: Snapshot) -> Iterator[ActorReference]:
+def _actor_references(table: str, versions: Iterable[_Version], snapshot: Snapshot) -> Iterator[ActorReference]:
     """Yield the token of each version, unless it was copied. If that is unknown, the reference is not certain."""
-    registrations, scalings = _registration_indexes(snapshot), _scalings(snapshot)
+    registrations, scalings = _registration_indexes(snapshot), _scaling_events(snapshot)
     for version in _compared_with_earlier(versions):
         origin = _origin_of_token(version, registrations, scalings)
         if version.token is not None and origin != "copied":
-            by, identity = _identity(version.token)
+            by, identity = _parse_identity(version.token)
             index, time = version.written or None, version.submitted or None
             yield ActorReference(table, version.found_in, "registered", by, identity, origin == "own", index, time)
 
@@ -190,7 +190,7 @@ def _compared_with_earlier(versions: Iterable[_Version]) -> Iterator[_Version]:
             times.add(version.submitted)
 
 
-def _scalings(snapshot: Snapshot) -> set[tuple[Any, ...]]:
+def _scaling_events(snapshot: Snapshot) -> set[tuple[Any, ...]]:
     """Return the namespace, job and time of each scaling event. The new version keeps the previous token."""
     scalings: set[tuple[Any, ...]] = set()
     for key, record in snapshot.records("scaling_events").items():
@@ -233,7 +233,7 @@ def node_drains(snapshot: Snapshot, only: Collection[tuple[Any, ...]] | None = N
         # The same Raft log entry writes the drain and its event. A node keeps only its last ten events.
         requests = filter(_is_drain_request, maps(node, b"Events"))
         last = max(requests, key=lambda event: number_field(event.get(b"CreateIndex")) or 0, default={})
-        by, identity = _identity(text_field(drain[b"AccessorID"]) or str(drain[b"AccessorID"]))
+        by, identity = _parse_identity(text_field(drain[b"AccessorID"]) or str(drain[b"AccessorID"]))
         index = number_field(last.get(b"CreateIndex")) or None
         time = moment_field(last.get(b"Timestamp")) or moment_field(drain.get(b"StartedAt"))
         yield ActorReference("nodes", key, "drained", by, identity, True, index, time)
@@ -245,11 +245,11 @@ def _is_drain_request(event: Mapping[Any, Any]) -> bool:
 
 def accessor_in(text: str) -> str:
     """Return the AccessorID in a field such as NomadTokenID; "" if the identity is no token."""
-    by, identity = _identity(text)
+    by, identity = _parse_identity(text)
     return identity if by == "token" else ""
 
 
-def _identity(text: str) -> tuple[str, str]:
+def _parse_identity(text: str) -> tuple[str, str]:
     """Return `by` and `id` of `ActorReference` for a server's name of an identity.
 
     This is `client:<ID>`, for example. For a token, old releases write only its ID.

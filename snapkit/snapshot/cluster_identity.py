@@ -36,10 +36,10 @@ def compare(one: ClusterIdentity, other: ClusterIdentity) -> Sameness:
     """
     if one.servers & other.servers:
         return "same"
-    if _differ(one.cluster_id, other.cluster_id) or _differ(one.region, other.region):
+    if _known_and_different(one.cluster_id, other.cluster_id) or _known_and_different(one.region, other.region):
         return "different"
     return "unknown"
 
 
-def _differ(one: str, other: str) -> bool:
+def _known_and_different(one: str, other: str) -> bool:
     return bool(one and other) and one != other

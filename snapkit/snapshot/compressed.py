@@ -46,16 +46,20 @@ class CompressedState:
         start, end, content = self._current
         if not start <= span.start < end:
             number = bisect_right(self._starts, span.start) - 1
-            start, end, content = self._current = self._starts[number], self._starts[number + 1], self._block(number)
+            start, end, content = self._current = (
+                self._starts[number],
+                self._starts[number + 1],
+                self._read_block(number),
+            )
         return memoryview(content[span.start - start : span.stop - start])
 
     def expanded(self) -> Spool:
         """Return the whole state."""
         state = Spool(spills=self._spills)
         state.expect(self._starts[-1])
-        return state.fill(map(self._block, range(len(self._starts) - 1)))
+        return state.fill(map(self._read_block, range(len(self._starts) - 1)))
 
-    def _block(self, number: int) -> bytes:
+    def _read_block(self, number: int) -> bytes:
         with self._lock:
             if self._file.closed:
                 raise SnapshotError("The snapshot is closed.", advice="Open it again.")

@@ -50,7 +50,7 @@ class ConditionCheck:
                 self._open[comparison] = item
                 continue
             del self._open[comparison]
-            if caveat := _caveat(comparison, item):
+            if caveat := _text_comparison_note(comparison, item):
                 self._caveats.append(caveat)
             return
 
@@ -72,7 +72,7 @@ class ConditionCheck:
         return list(dict.fromkeys([*notes, *self._caveats]))
 
 
-def _caveat(comparison: FieldComparison, item: Any) -> str:
+def _text_comparison_note(comparison: FieldComparison, item: Any) -> str:
     """Return a note if two texts are compared although they stand for something else, and otherwise ""."""
     path = comparison.path
     value = comparison.value

@@ -34,7 +34,7 @@ def with_plugin_health(snapshot: Snapshot, batches: Iterable[pa.Table]) -> Itera
     """Replace the stored values in the columns of `FROM_PLUGIN`. Together, the batches have one row for each volume."""
     import pyarrow as pa
 
-    remaining = _healths(snapshot)
+    remaining = _plugin_health(snapshot)
     for batch in batches:
         healths = list(islice(remaining, batch.num_rows))
         updated = batch
@@ -47,7 +47,7 @@ def with_plugin_health(snapshot: Snapshot, batches: Iterable[pa.Table]) -> Itera
         yield updated
 
 
-def _healths(snapshot: Snapshot) -> Iterator[Mapping[str, Any]]:
+def _plugin_health(snapshot: Snapshot) -> Iterator[Mapping[str, Any]]:
     """Return the health of each volume's plugin."""
     try:
         records = snapshot.objects("csi_plugins", dict.fromkeys(("ID", "ControllerRequired", *_COUNTS)))

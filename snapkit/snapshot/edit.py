@@ -52,7 +52,7 @@ def edited(
 
     `changes` has a function for all records of a table, by table, and `edits` has single records.
     """
-    replaced, added = _positions(snapshot, Edits() if edits is None else edits)
+    replaced, added = _locate_edits(snapshot, Edits() if edits is None else edits)
     change_of: dict[int, Change] = {}  # by the number of the record
     for table, change in (changes or {}).items():
         change_of |= dict.fromkeys(snapshot._record_numbers(table), change)
@@ -61,19 +61,19 @@ def edited(
     index = snapshot._index
     copied = 0  # the offset up to which the state has been yielded or skipped
     for number in sorted({*added, *replaced, *change_of}):
-        yield from _pieces(state, copied, index.offset(number))
+        yield from _iter_chunks(state, copied, index.offset(number))
         copied = index.offset(number)
         yield from added.get(number, ())
         if number in replaced:
             yield replaced[number]
             copied = index.offset(number + 1)
         elif number in change_of:
-            yield bytes([index.types[number]]) + _changed(state[index.value(number)], change_of[number])
+            yield bytes([index.types[number]]) + _apply_change(state[index.value(number)], change_of[number])
             copied = index.offset(number + 1)
-    yield from _pieces(state, copied, index.end)
+    yield from _iter_chunks(state, copied, index.end)
 
 
-def _positions(snapshot: Snapshot, edits: Edits) -> tuple[dict[int, bytes], dict[int, list[bytes]]]:
+def _locate_edits(snapshot: Snapshot, edits: Edits) -> tuple[dict[int, bytes], dict[int, list[bytes]]]:
     """Return the replacements by the number of their record, and new records by the number of the following one."""
     replaced: dict[int, bytes] = {}
     added: dict[int, list[bytes]] = {}
@@ -91,7 +91,7 @@ def _positions(snapshot: Snapshot, edits: Edits) -> tuple[dict[int, bytes], dict
     return replaced, added
 
 
-def _pieces(state: memoryview, start: int, end: int) -> Iterator[bytes]:
+def _iter_chunks(state: memoryview, start: int, end: int) -> Iterator[bytes]:
     for offset in range(start, end, MAX_PIECE):
         yield bytes(state[offset : min(offset + MAX_PIECE, end)])
 
@@ -118,7 +118,7 @@ def _number_after(types: bytes, kind: RecordType) -> int:
     return next((number for number, byte in enumerate(types) if byte in later), len(types))
 
 
-def _changed(packed: memoryview, change: Change) -> bytes:
+def _apply_change(packed: memoryview, change: Change) -> bytes:
     """Return a record after applying the change function of its table."""
     record = unpack(packed)
     if isinstance(record, dict) and change(record):

@@ -142,7 +142,7 @@ def _plain_frame(table: pa.Table) -> pd.DataFrame:
     return to_frame(pa.table(columns))
 
 
-def _text(frame: pd.DataFrame, **values: Any) -> pd.DataFrame:
+def _with_text_columns(frame: pd.DataFrame, **values: Any) -> pd.DataFrame:
     """Return a DataFrame with more string columns. They have that dtype even without rows."""
     return frame.assign(**{name: pd.Series(value, frame.index, dtype=STR) for name, value in values.items()})
 
@@ -226,7 +226,7 @@ def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame, counts_postst
     return nodes.assign(Schedulable=is_eligible.astype("boolean"))
 
 
-def _ports(allocs: pd.DataFrame, shared: pd.DataFrame, *of_networks: pd.DataFrame) -> pd.DataFrame:
+def _ports_frame(allocs: pd.DataFrame, shared: pd.DataFrame, *of_networks: pd.DataFrame) -> pd.DataFrame:
     """List each port once. Nomad stores most twice, and only Shared.Ports has the address of each host network.
 
     `of_networks` has the reserved ports of some networks, then their dynamic ports, and so on.
@@ -253,12 +253,12 @@ def _job_references(
     rows, kinds, names = zip(*found, strict=True) if found else ((), (), ())
     providers = secrets["_provider"].map({"nomad": "variable", "vault": "Vault path"})
     parts = [
-        _text(volumes, Kind="volume", Via="volume"),
-        _text(group_services, Kind="service", Via="service"),
-        _text(task_services, Kind="service", Via="service"),
-        _text(upstreams, Kind="service", Via="upstream"),
-        _text(secrets, Kind=providers, Via="secret").dropna(subset="Kind"),
-        _text(templates.iloc[list(rows)].reset_index(drop=True), Kind=kinds, Name=names, Via="template"),
+        _with_text_columns(volumes, Kind="volume", Via="volume"),
+        _with_text_columns(group_services, Kind="service", Via="service"),
+        _with_text_columns(task_services, Kind="service", Via="service"),
+        _with_text_columns(upstreams, Kind="service", Via="upstream"),
+        _with_text_columns(secrets, Kind=providers, Via="secret").dropna(subset="Kind"),
+        _with_text_columns(templates.iloc[list(rows)].reset_index(drop=True), Kind=kinds, Name=names, Via="template"),
     ]
     columns = ["Namespace", "JobID", "TaskGroup", "Task", "Kind", "Name", "Via"]
     ordered = pd.concat(parts).sort_values("_job", kind="stable")
@@ -277,18 +277,20 @@ def _placement_failures(
     no_nodes = groups[groups["Nodes"] == 0]
     empty = datacenters[datacenters["Nodes"] == 0]
     parts = [
-        _text(no_nodes, Kind="no nodes", Reason="no nodes were eligible for evaluation"),
-        _text(empty, Kind="no nodes", Reason="no nodes are available in datacenter " + empty["Reason"]),
-        _text(filtered, Kind="constraint"),
-        _text(exhausted, Kind="exhausted"),
-        _text(quotas, Kind="quota"),
+        _with_text_columns(no_nodes, Kind="no nodes", Reason="no nodes were eligible for evaluation"),
+        _with_text_columns(empty, Kind="no nodes", Reason="no nodes are available in datacenter " + empty["Reason"]),
+        _with_text_columns(filtered, Kind="constraint"),
+        _with_text_columns(exhausted, Kind="exhausted"),
+        _with_text_columns(quotas, Kind="quota"),
     ]
     reasons = pd.concat(parts).dropna(subset="_source")
     blocked = evals[evals["_status"] == "blocked"]
     # In old releases, only the evaluation that created the blocked one has the reasons.
     source = blocked["EvalID"].where(blocked["EvalID"].isin(reasons["_source"]), blocked["_previous"])
     rows = blocked.assign(_source=source).merge(reasons, how="left", on="_source")
-    rows = _text(rows, Kind=rows["Kind"].fillna("unknown"), Reason=rows["Reason"].fillna(rows["_description"]))
+    rows = _with_text_columns(
+        rows, Kind=rows["Kind"].fillna("unknown"), Reason=rows["Reason"].fillna(rows["_description"])
+    )
     return rows[["EvalID", "Namespace", "JobID", "TaskGroup", "Kind", "Reason", "Nodes"]]
 
 
@@ -443,7 +445,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
                 for ports in ("ReservedPorts", "DynamicPorts")
             ),
         ),
-        _ports,
+        _ports_frame,
     ),
     "job_references": FlatTable(
         "a variable, volume, service or Vault path that a job uses",

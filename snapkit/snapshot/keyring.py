@@ -98,7 +98,7 @@ class Keyring:
         if key_id not in self._decrypted:
             usable = [key for key in self.wrapped.get(key_id, []) if key.provider == AEAD and key.kek]
             if not usable:
-                raise self._unusable(key_id)
+                raise self._unusable_key_error(key_id)
             decrypted = {key.data_key() for key in usable}
             if len(decrypted) > 1:
                 where = f"root key {key_id}, {' and '.join(key.place for key in usable)}"
@@ -106,7 +106,7 @@ class Keyring:
             self._decrypted[key_id] = decrypted.pop()
         return self._decrypted[key_id]
 
-    def _unusable(self, key_id: str) -> KeyringError:
+    def _unusable_key_error(self, key_id: str) -> KeyringError:
         """Return the error for a root key without a copy that can be decrypted here."""
         place = f"root key {key_id}"
         copies = self.wrapped.get(key_id, [])

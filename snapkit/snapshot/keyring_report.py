@@ -48,7 +48,7 @@ def report(
         material = ring.material(key)
         counts = [of_table[key] for of_table in uses.values()]
         is_needed = key in needed or (key in in_state and state in ("active", "prepublished"))
-        orphaned = _orphaned(is_needed, material)
+        orphaned = _orphan_status(is_needed, material)
         rows.append((key, state, created, age, providers, places, material, *counts, orphaned))
     columns = {
         "KeyID": "str", "State": "str", "CreateTime": TIME, "Age": "timedelta64[ns]", "Providers": "str",
@@ -57,7 +57,7 @@ def report(
     return typed_frame(columns, rows, main=("KeyID", "State", "Material", "Orphaned")).set_index("KeyID")
 
 
-def _orphaned(is_needed: bool, material: Material) -> str:
+def _orphan_status(is_needed: bool, material: Material) -> str:
     """Return the value of Orphaned: `unused` if no record needs the key, `missing` if a needed key is unusable."""
     if not is_needed:
         return "unused"

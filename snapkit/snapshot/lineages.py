@@ -104,10 +104,10 @@ def generations(moments: Iterable[Moment]) -> list[Generation]:
     groups: dict[tuple[str, str], list[Moment]] = defaultdict(list)
     for moment in ordered:
         groups[root(moment.cluster_id, min(moment.servers))].append(moment)
-    return sorted(map(_generation, groups.values()), key=lambda generation: generation.start)
+    return sorted(map(_build_generation, groups.values()), key=lambda generation: generation.start)
 
 
-def _generation(members: Sequence[Moment]) -> Generation:
+def _build_generation(members: Sequence[Moment]) -> Generation:
     """Return a generation in which as few moments as possible are misdated, so that the index of the others rises.
 
     If either of two can be wrong, it is the one with the higher index, which is the more valuable.
@@ -131,11 +131,11 @@ def _generation(members: Sequence[Moment]) -> Generation:
 
 def lineages(moments: Iterable[Moment]) -> list[Lineage]:
     """Group backups into clusters."""
-    pending = _grouped((generation.moments[0].cluster_id, generation) for generation in generations(moments))
+    pending = _group_by_label((generation.moments[0].cluster_id, generation) for generation in generations(moments))
     clusters = []
     while pending:
         group = pending.pop()
-        chains = _chained(group)
+        chains = _chain_generations(group)
         if len(chains) > 1 and (parts := _by_word(group) or _by_numbered_name(group)):
             pending += parts
         else:
@@ -143,14 +143,14 @@ def lineages(moments: Iterable[Moment]) -> list[Lineage]:
     return sorted(clusters, key=lambda cluster: cluster[0].start)
 
 
-def _grouped(labelled: Iterable[tuple[Hashable, Generation]]) -> list[list[Generation]]:
+def _group_by_label(labelled: Iterable[tuple[Hashable, Generation]]) -> list[list[Generation]]:
     groups = defaultdict(list)
     for label, generation in labelled:
         groups[label].append(generation)
     return list(groups.values())
 
 
-def _chained(group: Sequence[Generation]) -> list[Lineage]:
+def _chain_generations(group: Sequence[Generation]) -> list[Lineage]:
     """Append each generation to the cluster that ended last before it began. If there is none, it begins a cluster."""
     clusters: list[Lineage] = []
     for generation in group:
@@ -170,7 +170,7 @@ def _precedes(earlier: Generation, later: Generation) -> bool:
 def _by_word(group: Sequence[Generation]) -> list[list[Generation]]:
     """Split generations by the first word in which their paths differ, as `prod/` and `standby/`. Empty: none does."""
     common = len(common_prefix([generation.words for generation in group]))
-    parts = _grouped((generation.words[common : common + 1], generation) for generation in group)
+    parts = _group_by_label((generation.words[common : common + 1], generation) for generation in group)
     return parts if len(parts) > 1 else []
 
 
@@ -184,8 +184,8 @@ def _by_numbered_name(group: Sequence[Generation]) -> list[list[Generation]]:
         if len(labels) > 1:  # these are dates or hosts
             return []
         labelled.append((labels.pop(), generation))
-    parts = _grouped(labelled)
-    return parts if all(len(_chained(part)) == 1 for part in parts) else []
+    parts = _group_by_label(labelled)
+    return parts if all(len(_chain_generations(part)) == 1 for part in parts) else []
 
 
 def _first_name(path: str) -> str:
@@ -208,10 +208,10 @@ def proof_of_overlap(clusters: Sequence[Lineage]) -> Iterator[str]:
         if overlaps:
             ended, running = max(overlaps, key=lambda pair: pair[0].end)
             yield ended.moments[-1].path
-            yield from _around(running.moments, ended.end)
+            yield from _moments_around(running.moments, ended.end)
 
 
-def _around(moments: Sequence[Moment], time: int) -> list[str]:
+def _moments_around(moments: Sequence[Moment], time: int) -> list[str]:
     """Return the oldest backup up to a time that has a server of one since that time, and the newest such one."""
     later = [moment for moment in moments if moment.time >= time]
     servers = frozenset[str]().union(*(moment.servers for moment in later))

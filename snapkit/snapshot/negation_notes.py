@@ -53,7 +53,9 @@ def _notes_on_missing(
         for each in others:
             if (lost & strict[each] & ~masks[each]).any():
                 causes.setdefault(each.path, each)
-        changes = " and ".join(f"`{others[each][0]}` instead of `{_written(each)}`" for each in causes.values())
+        changes = " and ".join(
+            f"`{others[each][0]}` instead of `{_format_comparison(each)}`" for each in causes.values()
+        )
         rows = counted(int(lost.sum()), "row")
         yield f"`!=` selected {rows} only for lack of a number or boolean. To leave out such rows, write {changes}."
 
@@ -69,7 +71,10 @@ def _notes_on_items(condition: Condition, frame: pd.DataFrame, masks: dict[Field
         if count := int((gained & mixed[each]).sum()):
             rows = counted(count, "row")
             advice = _advice_on_items(each, frame)
-            yield f"`{_written(each)}` must hold for all items, so it rejected {rows} where only some meet it. {advice}"
+            yield (
+                f"`{_format_comparison(each)}` must hold for all items, "
+                f"so it rejected {rows} where only some meet it. {advice}"
+            )
 
 
 def _mixed_rows(comparison: FieldComparison, frame: pd.DataFrame, failed: RowMask) -> RowMask:
@@ -78,7 +83,7 @@ def _mixed_rows(comparison: FieldComparison, frame: pd.DataFrame, failed: RowMas
         _, differs = _other_value(comparison, frame)
         failed = failed & differs
     mixed = failed.copy()
-    rows = _items(comparison, frame[failed])
+    rows = _values_on_path(comparison, frame[failed])
     mixed[failed] = [not all(comparison.matches({comparison.path: item}) for item in row) for row in rows]
     return mixed
 
@@ -89,7 +94,7 @@ def _advice_on_items(comparison: FieldComparison, frame: pd.DataFrame) -> str:
         return f"To ask for any item, write `{question}` instead."
     table, field = _flat_field(comparison.path)
     if table and "Version" not in frame.index.names:  # Flat tables lack the earlier versions of jobs.
-        question = _written(comparison).replace(comparison.path, field, 1)
+        question = _format_comparison(comparison).replace(comparison.path, field, 1)
         return f"To ask about each item, use the flat table {table} with `{question}`."
     return f"To see the values, add the column {comparison.path}."
 
@@ -98,7 +103,7 @@ def _is_quantity(comparison: FieldComparison) -> bool:
     return comparison.sign == "=" and isinstance(comparison.value, bool | int | float)
 
 
-def _written(comparison: FieldComparison) -> str:
+def _format_comparison(comparison: FieldComparison) -> str:
     """Return a comparison with `!=` or `!~` as a user writes it."""
     value = json.dumps(comparison.value)
     if isinstance(comparison.value, str):
@@ -119,7 +124,7 @@ def _other_value(comparison: FieldComparison, frame: pd.DataFrame) -> tuple[str,
     return f"{path} > {value}", above
 
 
-def _items(comparison: FieldComparison, frame: pd.DataFrame) -> list[list[Any]]:
+def _values_on_path(comparison: FieldComparison, frame: pd.DataFrame) -> list[list[Any]]:
     """Return for each row the value in each object on the path. A list of plain values is one value."""
     from snapkit.snapshot.arrow_frames import json_values  # it imports pandas, which is slow
 

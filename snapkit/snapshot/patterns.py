@@ -66,11 +66,11 @@ def compile_query(pattern: str | bytes | Pattern, *, regex: bool = False, ignore
         message = "The regular expression matches the empty string."
         raise SnapshotError(message, f"{compiled.pattern!r:.60}", "Add a literal that every match must contain.")
     is_str = isinstance(compiled.pattern, str)
-    literal = max(_literals(tree, compiled.flags, is_str), key=len)
+    literal = max(_required_literals(tree, compiled.flags, is_str), key=len)
     scans = [_widened_pattern(tree, compiled.flags, is_str)]
     if literal:
         scans.insert(0, literal_pattern(literal))
-    return Query(_finder(compiled, is_str), literal, scans)
+    return Query(_compile_finder(compiled, is_str), literal, scans)
 
 
 def _compile(source: Any, flags: int) -> tuple[Pattern, Any]:
@@ -90,7 +90,7 @@ def _as_bytes(pattern: str | bytes) -> bytes:
         raise SnapshotError(f"The text to search for is not valid ({error.reason}).") from error
 
 
-def _finder(pattern: Any, is_str: bool) -> Callable[[bytes], HitParts | None]:
+def _compile_finder(pattern: Any, is_str: bool) -> Callable[[bytes], HitParts | None]:
     """Return a function that searches bytes for a pattern. A str pattern searches the decoded string."""
 
     def find(value: bytes) -> HitParts | None:
@@ -112,18 +112,18 @@ def _finder(pattern: Any, is_str: bool) -> Callable[[bytes], HitParts | None]:
 # all. `is_str` is whether it is a str pattern, which searches decoded values instead of bytes.
 
 
-def _literals(tree: Iterable[tuple[Any, Any]], flags: int, is_str: bool) -> Iterator[bytes]:
+def _required_literals(tree: Iterable[tuple[Any, Any]], flags: int, is_str: bool) -> Iterator[bytes]:
     """Yield byte strings that every match contains, such as `web-` and `prod` for `web-[0-9]+(prod)`."""
     literal = b""  # consecutive characters. Assertions such as `^` have zero width, so they don't end them
     for op, argument in tree:
         if op.name == "LITERAL" and _is_plain(argument, flags):
-            literal += _encoded(argument, is_str)
+            literal += _encode_character(argument, is_str)
         elif op.name not in ("AT", "ASSERT", "ASSERT_NOT"):
             yield literal
             literal = b""
             if op.name == "SUBPATTERN":
                 _, added, removed, inner = argument
-                yield from _literals(inner, _combined(flags, added, removed), is_str)
+                yield from _required_literals(inner, _group_flags(flags, added, removed), is_str)
     yield literal
 
 
@@ -140,14 +140,14 @@ def _widened_pattern(tree: Iterable[tuple[Any, Any]], flags: int, is_str: bool) 
     for op, argument in tree:
         match op.name:
             case "LITERAL" | "NOT_LITERAL" | "ANY" | "IN":  # `a`, `[^a]`, `.`, `[a-z]`
-                parts.append(_character((op, argument), flags, is_str))
+                parts.append(_character_pattern((op, argument), flags, is_str))
             case "MAX_REPEAT" | "MIN_REPEAT" | "POSSESSIVE_REPEAT":  # `a{2,3}`, `a{2,3}?`, `a{2,3}+`
                 minimum, maximum, inner = argument  # 2, 3, `a`
                 limit = str(maximum) if maximum <= MAX_REPEAT else ""
                 parts.append(f"{widened(inner)}{{{min(minimum, MAX_REPEAT)},{limit}}}")
             case "SUBPATTERN":  # `(?i-s:a)`
                 _, added, removed, inner = argument  # the number of the group, the flags `i` and `s`, `a`
-                parts.append(widened(inner, _combined(flags, added, removed)))
+                parts.append(widened(inner, _group_flags(flags, added, removed)))
             case "ATOMIC_GROUP":  # `(?>a)`
                 parts.append(widened(argument))
             case "BRANCH":  # `ab|cd`: (None, [`ab`, `cd`])
@@ -161,21 +161,21 @@ def _widened_pattern(tree: Iterable[tuple[Any, Any]], flags: int, is_str: bool) 
     return f"(?:{''.join(parts)})"
 
 
-def _combined(flags: int, added: int, removed: int) -> int:
+def _group_flags(flags: int, added: int, removed: int) -> int:
     """Return the flags inside a group such as `(?i-s:…)`."""
     if added & TYPE_FLAGS:
         flags &= ~TYPE_FLAGS
     return (flags | added) & ~removed
 
 
-def _character(node: tuple[Any, Any], flags: int, is_str: bool) -> str:
+def _character_pattern(node: tuple[Any, Any], flags: int, is_str: bool) -> str:
     """Return an RE2 pattern for a node that matches one character, such as `a`, `.` or `[a-z]`.
 
     `re` itself decides which bytes or ASCII characters match. Any non-ASCII character is assumed to match.
     """
     op, argument = node
     if op.name == "LITERAL" and _is_plain(argument, flags):
-        return literal_pattern(_encoded(argument, is_str))
+        return literal_pattern(_encode_character(argument, is_str))
     matches = _compile_node(node, flags).match
     if not is_str:
         return _set([byte for byte in range(256) if matches(bytes([byte]))])
@@ -197,7 +197,7 @@ def _is_plain(character: int, flags: int) -> bool:
     return not flags & re.IGNORECASE and character != ord(REPLACEMENT)
 
 
-def _encoded(character: int, is_str: bool) -> bytes:
+def _encode_character(character: int, is_str: bool) -> bytes:
     if is_str:
         return chr(character).encode(errors="surrogatepass")
     return bytes([character])

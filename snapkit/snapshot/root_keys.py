@@ -160,7 +160,7 @@ def keys_in_record(record: Mapping[str, Any]) -> list[WrappedKey]:
     for copy in copies:
         provider = copy.Provider or AEAD
         parts = _read_blobs(copy.WrappedDataEncryptionKey, copy.WrappedRSAKey, key_id, provider, place)
-        kek = _decoded(copy.KeyEncryptionKey, place)
+        kek = _decode_base64(copy.KeyEncryptionKey, place)
         keys.append(WrappedKey(key_id, provider, copy.ProviderID, *parts, kek, IN_STATE))
     return [key for key in keys if key.wrapped]
 
@@ -180,11 +180,11 @@ def key_in_file(file: Path) -> WrappedKey:
         raise _invalid_file(place, f"it belongs to provider {provider_id!r:.40}")
     provider = provider_id.partition(".")[0]  # `awskms` for `awskms.main`
     wrapped, wrapped_rsa, kek_name = _read_blobs(parsed.WrappedDEK, parsed.WrappedRSAKey, key_id, provider, place)
-    wrapped = wrapped or _decoded(parsed.DEK, place)
-    wrapped_rsa = wrapped_rsa or _decoded(parsed.RSAKey, place)
+    wrapped = wrapped or _decode_base64(parsed.DEK, place)
+    wrapped_rsa = wrapped_rsa or _decode_base64(parsed.RSAKey, place)
     if not wrapped or parsed.Meta.KeyID != key_id:
         raise _invalid_file(place, f"it does not have the root key {key_id:.60}")
-    kek, meta = _decoded(parsed.KEK, place), parsed.Meta
+    kek, meta = _decode_base64(parsed.KEK, place), parsed.Meta
     return WrappedKey(
         key_id, provider, provider_id, wrapped, wrapped_rsa, kek_name, kek, file.name, meta.State, meta.CreateTime
     )
@@ -216,10 +216,10 @@ def _read_blobs(
     names = {str((part.key_info or {}).get("key_id") or "") for part in parts}
     if provider == AEAD and not names <= {"", key_id}:  # the key encryption key has the ID of its root key
         raise WrongKeyError("The stored key belongs to another root key.", place, "It was altered. Use another copy.")
-    return _decoded(parts[0].ciphertext, place), _decoded(parts[1].ciphertext, place), max(names)
+    return _decode_base64(parts[0].ciphertext, place), _decode_base64(parts[1].ciphertext, place), max(names)
 
 
-def _decoded(text: str | None, place: str) -> bytes:
+def _decode_base64(text: str | None, place: str) -> bytes:
     try:
         data = base64.b64decode(text or "", validate=True)
     except ValueError as error:

@@ -232,14 +232,14 @@ def decode_objects(array: bytes, convert: Callable[[Any], Any]) -> list[Any]:
 def decode_column(packed: bytes, field: Field, mask: Mask, place: str = "") -> pa.Array:
     """Return the column of a field that is not nested, from a msgpack array of its values."""
     try:
-        return _column(packed, field, mask)
+        return _scalar_column(packed, field, mask)
     except (pa.ArrowException, RecordError, OverflowError, TypeError, ValueError) as error:
         advice = "Select the other columns by name. `get()` shows complete records."
         message = f"A value is not a {field.type.kind} ({error})."
         raise RecordError(message, place or f"field {field.name}", advice) from error
 
 
-def _column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
+def _scalar_column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
     """Return the column of a field that is not nested. Raise an error if a value does not have its type."""
     kind = field.type.kind
     if field.secret and mask is not None:  # text or bytes

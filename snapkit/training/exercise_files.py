@@ -185,11 +185,11 @@ def material(number: int, data: Path, first_edition: bool = True) -> dict[str, b
             return {
                 **{f"{day}.snap": read(day) for day in DAYS[:-1]},
                 "friday.snap": without_last_records(read("friday")),
-                "envelope.txt": _secret(week / "thursday.snap", emergency_token).encode() + b"\n",
+                "envelope.txt": _token_secret(week / "thursday.snap", emergency_token).encode() + b"\n",
             }
     return {}
 
 
-def _secret(path: Path, accessor: str) -> str:
+def _token_secret(path: Path, accessor: str) -> str:
     with open_snapshot(path) as snapshot:
         return str(snapshot.get("acl_tokens", accessor, reveal=True)["SecretID"])

@@ -83,7 +83,7 @@ def _changed_keys(before: Snapshot, after: Snapshot, table: str) -> list[tuple[s
 
 def _damaged_backups(exercise: Any) -> Iterator[Solution]:
     # a: Which files can't be opened?
-    yield Solution("a", [file_name(file) for file in shelf() if not _opens(exercise.folder / file)])
+    yield Solution("a", [file_name(file) for file in shelf() if not _can_open(exercise.folder / file)])
     # b: Which file is the good backup?
     by_kind = {kind: [file_name(file)] for file, kind in shelf().items()}
     yield Solution("b", by_kind["whole"], by_kind)
@@ -91,7 +91,7 @@ def _damaged_backups(exercise: Any) -> Iterator[Solution]:
     yield Solution("c", shelf())
 
 
-def _opens(path: Path) -> bool:
+def _can_open(path: Path) -> bool:
     try:
         snapkit.open(path).close()
     except SnapshotError:
@@ -180,10 +180,10 @@ def read_content(file: str) -> dict[int, dict[str, Any]]:
     return {int(number): content for number, content in document.items()}
 
 
-def _contents() -> Iterator[ExerciseContent]:
+def _exercise_contents() -> Iterator[ExerciseContent]:
     for number, content in read_content("exercises.toml").items():
         yield ExerciseContent(number, solutions=SOLUTIONS[number - 1], **content)
 
 
 #: The content of each exercise, by its number.
-PLANS: Mapping[int, ExerciseContent] = MappingProxyType({plan.number: plan for plan in _contents()})
+PLANS: Mapping[int, ExerciseContent] = MappingProxyType({plan.number: plan for plan in _exercise_contents()})

@@ -62,19 +62,19 @@ def _the_intruder(exercise: Any) -> Iterator[Solution]:
         "c", [record_name("acl_policies", [policy]) for policy in night.get("acl_tokens", intruder)["Policies"]]
     )
     # d: Which task was added to the job web?
-    tasks = _tasks(night.get("jobs", *WEB, reveal=True))
-    [added_task] = tasks.keys() - _tasks(evening.get("jobs", *WEB))
+    tasks = _tasks_by_name(night.get("jobs", *WEB, reveal=True))
+    [added_task] = tasks.keys() - _tasks_by_name(evening.get("jobs", *WEB))
     yield Solution("d", [name(added_task)])
     # e: To which host did this task send data?
     [address] = tasks[added_task]["Env"].values()
     yield Solution("e", [name(address) | name(address.rpartition(":")[0])])  # with or without its port
     # f: Which version of web still has the task?
     versions = [key for key in morning.job_versions.index if key[:2] == WEB]
-    [infected] = [key[2] for key in versions if added_task in _tasks(morning.get("job_versions", *key))]
+    [infected] = [key[2] for key in versions if added_task in _tasks_by_name(morning.get("job_versions", *key))]
     yield Solution("f", float(infected), {"current": morning.get("jobs", *WEB)["Version"]})
 
 
-def _tasks(job: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+def _tasks_by_name(job: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     return {task["Name"]: task for group in job["TaskGroups"] for task in group["Tasks"]}
 
 
@@ -86,7 +86,7 @@ def _one_job_back(exercise: Any) -> Iterator[Solution]:
     yield Solution("b", [object_name(effect) for effect in effects if effect.happens != "comes back"])
 
 
-def _contents() -> Iterator[ExerciseContent]:
+def _exercise_contents() -> Iterator[ExerciseContent]:
     differences = read_content("first_edition.toml")
     solutions = {2: _read_one, 4: _the_intruder, 5: _one_job_back}
     for number, plan in PLANS.items():
@@ -96,7 +96,7 @@ def _contents() -> Iterator[ExerciseContent]:
         yield replace(plan, key=str(number), **fields)
 
 
-FIRST_EDITION: Mapping[int, ExerciseContent] = {plan.number: plan for plan in _contents()}
+FIRST_EDITION: Mapping[int, ExerciseContent] = {plan.number: plan for plan in _exercise_contents()}
 
 
 def plans_of(course: CourseFolder) -> dict[int, ExerciseContent]:

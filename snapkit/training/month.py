@@ -34,13 +34,13 @@ def write_month(folder: str | os.PathLike[str]) -> Path:
     for night in range(1, 31):
         path = folder / f"2026-11-{night:02d}.snap"
         if night not in MISSING and not path_exists(path):
-            content = _backup(night)
+            content = _night_backup(night)
             with atomic(path) as file:
                 file.write(content[:20_000] if night in TRUNCATED else content)
     return folder
 
 
-def _backup(night: int) -> bytes:
+def _night_backup(night: int) -> bytes:
     """Return the backup of a night: one of the samples, with another time and more evaluations."""
     sample = STATES[max(first for first in STATES if first <= night)]
     with open_snapshot(_path_of(sample)) as snapshot:
@@ -73,7 +73,7 @@ def _path_of(sample: str) -> Path:
 def _move_submit_time(job: Record) -> bool:
     """Move a job's SubmitTime to the day before the first night that has this version."""
     for night, sample in STATES.items():
-        taken = _taken(sample)
+        taken = _creation_time(sample)
         if job[b"SubmitTime"] <= taken.timestamp() * SECOND:
             afternoon = FIRST + timedelta(days=night - 1, hours=-12)
             job[b"SubmitTime"] += int((afternoon - taken).total_seconds()) * SECOND
@@ -82,6 +82,6 @@ def _move_submit_time(job: Record) -> bool:
 
 
 @cache
-def _taken(sample: str) -> datetime:
+def _creation_time(sample: str) -> datetime:
     with open_snapshot(_path_of(sample)) as snapshot:
         return snapshot.meta.created or FIRST

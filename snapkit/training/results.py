@@ -85,7 +85,7 @@ class Course:
 
     def _rows(self) -> Iterator[tuple[ExerciseContent, dict[str, Any]]]:
         """Yield each exercise with its row of the table."""
-        return ((plan, _row(plan, self._place)) for plan in plans_of(self._place).values())
+        return ((plan, _progress_row(plan, self._place)) for plan in plans_of(self._place).values())
 
     def __repr__(self) -> str:
         return str(self.table.to_string())
@@ -98,7 +98,7 @@ class Course:
                 f"about {row['Minutes']} min",
                 f"{row['Right']} of {row['Questions']}",
                 str(row["Hints"]),
-                _minutes(row["Took"]),
+                _format_minutes(row["Took"]),
                 coloured(row["State"].replace("done", "✔ done")),
             ]
             for plan, row in self._rows()
@@ -130,9 +130,11 @@ class Course:
         for plan, row in self._rows():
             if row["State"] == "open":
                 continue
-            rows = [_found(plan.questions[letter], entry) for letter, entry in self._place.questions(plan).items()]
+            rows = [
+                _summary_row(plan.questions[letter], entry) for letter, entry in self._place.questions(plan).items()
+            ]
             answered = f"{row['Right']} of {row['Questions']} answered"
-            if took := _minutes(row["Took"]):
+            if took := _format_minutes(row["Took"]):
                 answered += f", in {took}"
             parts.append(
                 f"<h2>{plan.number}. {escaped(plan.title)}</h2><p>{escaped(plan.goal)}</p><p><b>{answered}.</b></p>"
@@ -144,7 +146,7 @@ class Course:
         return page("What I found in the snapkit course", parts)
 
 
-def _row(plan: ExerciseContent, course_folder: CourseFolder) -> dict[str, Any]:
+def _progress_row(plan: ExerciseContent, course_folder: CourseFolder) -> dict[str, Any]:
     """Return the progress in an exercise, as a row of `Course.table`."""
     questions = course_folder.questions(plan).values()
     solved = [question["solved"] for question in questions if question.get("solved")]
@@ -169,11 +171,11 @@ def _row(plan: ExerciseContent, course_folder: CourseFolder) -> dict[str, Any]:
     }
 
 
-def _minutes(took: timedelta | None) -> str:
+def _format_minutes(took: timedelta | None) -> str:
     return "" if took is None else f"{took.total_seconds() / 60:.0f} min"
 
 
-def _found(question: Question, entry: Mapping[str, Any]) -> list[str]:
+def _summary_row(question: Question, entry: Mapping[str, Any]) -> list[str]:
     """Return a row of the summary page."""
     answer, meaning = "not yet", ""
     if entry.get("solved"):

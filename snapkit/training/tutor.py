@@ -65,7 +65,7 @@ class Exercise:
         letter = str(question).strip().casefold()
         details = self.plan.questions.get(letter)
         if details is None:
-            return Reply(INCORRECT, self._unknown(question))
+            return Reply(INCORRECT, self._unknown_question_message(question))
         if is_unanswered(answer) and not details.of_state:
             return Reply(INCORRECT, NO_ANSWER)
         text = None
@@ -99,7 +99,7 @@ class Exercise:
         letter = str(question).strip().casefold()
         details = self.plan.questions.get(letter)
         if details is None:
-            return Reply("", self._unknown(question))
+            return Reply("", self._unknown_question_message(question))
         number = self._last_hint.get(letter, 0) + 1
         if number > len(details.hints):
             self._last_hint[letter] = 0
@@ -111,14 +111,14 @@ class Exercise:
             progress["hints"] = max(number, progress.get("hints", 0))
         return Reply(f"Hint {number} of {len(details.hints)}:", details.hints[number - 1])
 
-    def _unknown(self, question: str) -> str:
+    def _unknown_question_message(self, question: str) -> str:
         return f"There is no question {question!r:.20}: they are {', '.join(self.plan.questions)}."
 
     @property
     def solved(self) -> bool:
         return self.place.is_solved(self.plan)
 
-    def _states(self) -> list[tuple[str, str, str]]:
+    def _question_states(self) -> list[tuple[str, str, str]]:
         """Return the letter, the title and the state of each question."""
         rows = []
         for letter, entry in self.place.questions(self.plan).items():
@@ -132,10 +132,12 @@ class Exercise:
 
     def __repr__(self) -> str:
         lines = [f"{self.plan.number}. {self.plan.title}: {self.plan.goal}"]
-        return "\n".join(lines + [f"   {letter}  {title} ({state})" for letter, title, state in self._states()])
+        return "\n".join(
+            lines + [f"   {letter}  {title} ({state})" for letter, title, state in self._question_states()]
+        )
 
     def _repr_html_(self) -> str:
-        cells = [(escaped(letter), escaped(title), coloured(state)) for letter, title, state in self._states()]
+        cells = [(escaped(letter), escaped(title), coloured(state)) for letter, title, state in self._question_states()]
         parts = [f"<p><b>Goal:</b> {escaped(self.plan.goal)} <b>Time:</b> about {self.plan.minutes} minutes.</p>"]
         given = files_of(self.plan.number, self.plan.is_first_edition)
         if files := [name for name in given if path_exists(self.folder / name)]:

@@ -12,7 +12,14 @@ import numpy as np
 import pytest
 
 import snapkit
-from snapkit._internal.parameters import _evaluated, as_flag, as_list, as_path, expand_home, normalize_arguments
+from snapkit._internal.parameters import (
+    _resolve_annotation,
+    as_flag,
+    as_list,
+    as_path,
+    expand_home,
+    normalize_arguments,
+)
 from snapkit.errors import TargetExistsError
 from tests.conftest import DATA
 from tests.support.reference import documented_names
@@ -121,7 +128,7 @@ def test_each_public_flag_and_path_is_normalized():
             if name != "return" and (is_flag or is_path):
                 flags += is_flag
                 if is_normalized(function):  # Its names must exist at runtime.
-                    assert _evaluated(annotation, original.__globals__), f"{original.__qualname__}({name})"
+                    assert _resolve_annotation(annotation, original.__globals__), f"{original.__qualname__}({name})"
                 is_read = re.search(rf'(as_flag\("|as_path\(|expand_home\(){name}\b', inspect.getsource(original))
                 if not (is_normalized(function) or is_read or original.__qualname__ in INTERNAL):
                     lacking.add(f"{original.__qualname__}({name})")

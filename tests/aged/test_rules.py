@@ -70,7 +70,9 @@ def test_a_root_key_that_is_gone_after_a_restore(last_write: int, key_of_variabl
     backup = snapkit.open(samples.archive({"variables": variables, "root_keys": [{"KeyID": "old"}]}))
     indexes = [{"Key": "root_keys", "Value": last_write}]
     live = snapkit.open(samples.archive({"variables": variables, "indexes": indexes}))
-    findings = after_restore._objects(snapkit.compare(backup, live), live, backup, datetime(2026, 1, 1, tzinfo=UTC))
+    findings = after_restore._check_objects(
+        snapkit.compare(backup, live), live, backup, datetime(2026, 1, 1, tzinfo=UTC)
+    )
     assert [finding.check for finding in findings] == [check]
 
 

@@ -15,7 +15,7 @@ import pytest
 
 from snapkit._internal.progress import Indicator, Status
 from snapkit.cli.output import echo
-from snapkit.cli.progress import ERASE_LINE, _line
+from snapkit.cli.progress import ERASE_LINE, _format_status
 
 from ..conftest import ROOT, path_of
 from . import command
@@ -78,7 +78,7 @@ def test_ctrl_c_erases_the_indicator() -> None:
 
 
 def test_a_known_total_is_a_bar() -> None:
-    assert _line(Status("Reading a\x1b", 0.25, "25%, 3 s"), 80) == "Reading a? [#####---------------] 25%, 3 s"
+    assert _format_status(Status("Reading a\x1b", 0.25, "25%, 3 s"), 80) == "Reading a? [#####---------------] 25%, 3 s"
 
 
 @pytest.mark.parametrize("columns", [5, 40, 80])
@@ -86,7 +86,7 @@ def test_the_line_never_wraps(columns: int) -> None:
     from rich.cells import cell_len
 
     for title in ("x" * 200, "Reading " + "\N{HIRAGANA LETTER A}" * 30):
-        assert cell_len(_line(Status(title, 0.5, "50%, 3 s"), columns)) < columns
+        assert cell_len(_format_status(Status(title, 0.5, "50%, 3 s"), columns)) < columns
 
 
 def test_output_can_be_redirected_to_a_stream_without_a_descriptor() -> None:

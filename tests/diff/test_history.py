@@ -133,13 +133,13 @@ def test_selecting_first_is_also_exact_with_a_raft_log():
 @pytest.fixture
 def analyzed_jobs(monkeypatch):
     """The job of each registration that is analyzed during the test."""
-    analyzed, original = [], jobs.JobActions._registration
+    analyzed, original = [], jobs.JobActions._registration_action
 
     def registration(self, job, *arguments):
         analyzed.append(job)
         return original(self, job, *arguments)
 
-    monkeypatch.setattr(jobs.JobActions, "_registration", registration)
+    monkeypatch.setattr(jobs.JobActions, "_registration_action", registration)
     return analyzed
 
 

@@ -18,7 +18,7 @@ LIVE = {"address": "http://nomad", "region": "", "cluster_id": "c" * 8, "index":
 
 
 def plan_with(jobs=(), changes=(), findings=(), *, are_new_servers=False):
-    found = (*node_findings(jobs, has_unknown_clients=are_new_servers), *preflight._effects(changes), *findings)
+    found = (*node_findings(jobs, has_unknown_clients=are_new_servers), *preflight._effect_findings(changes), *findings)
     archive = ARCHIVE | {"clients": ["one", "two"]}
     return Plan(
         archive,

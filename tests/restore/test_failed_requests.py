@@ -31,7 +31,7 @@ def clients(runs, monkeypatch):
         return "it gets no probe" if node.ID in {*silent, *clients.ineligible} else ""
 
     monkeypatch.setattr(client_probe, "_run_probe", probe)
-    monkeypatch.setattr(client_probe, "_obstacle", obstacle)
+    monkeypatch.setattr(client_probe, "_why_no_probe", obstacle)
     monkeypatch.setattr(client_probe, "wait_for_connections", lambda *_: clients.silent)
     monkeypatch.setattr("snapkit.restore.state.client_status.is_served_snapshot", lambda _: False)
     return clients

@@ -81,5 +81,5 @@ def test_the_keyring_is_read_once_for_all_variables_that_cannot_be_decrypted(mon
     monkeypatch.setattr(snapkit.Snapshot, "keyring", lambda snapshot: reads.append(snapshot) or keyring(snapshot))
     variables = [{"Namespace": "default", "Path": path, "KeyID": "k"} for path in ("a", "b", "twice", "twice")]
     with snapkit.open(samples.archive({"variables": variables})) as snapshot:
-        findings = list(after_restore._variables(client, snapshot, snapshot))
+        findings = list(after_restore._check_variables(client, snapshot, snapshot))
     assert (len(findings), len(reads)) == (4, 1)

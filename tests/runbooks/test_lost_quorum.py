@@ -52,7 +52,9 @@ def test_peers_json_needs_a_confirmation(is_outdated, monkeypatch):
     run = without_leader(monkeypatch, 3, 1)
     if is_outdated:
         monkeypatch.setattr(run, "_confirm", "5e0c91ab")
-        monkeypatch.setattr(run, "_unused_changes", lambda: "This run does NOT use your change of `address`.")
+        monkeypatch.setattr(
+            run, "_changed_parameters_warning", lambda: "This run does NOT use your change of `address`."
+        )
     run.find_survivors()
     run.verdicts["Save the state"] = run.ok("Saved.")
     with pytest.raises(StepFailedError, match="nothing was written"):

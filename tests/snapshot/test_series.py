@@ -47,7 +47,7 @@ def test_a_command_keeps_two_states_and_reads_each_file_once(command, monkeypatc
     spy(Spool, "write", lambda spool, _: (whole.add(spool), most.append(len(whole))))
     spy(Spool, "close", whole.discard)
     spy(archive, "read", lambda source, *_: reads.update([str(source)]))
-    spy(compressed.CompressedState, "_block", lambda state, number: blocks.update([(state, number)]))
+    spy(compressed.CompressedState, "_read_block", lambda state, number: blocks.update([(state, number)]))
     found = run(*command.split(), *WEEK)
     assert (found.status, found.out) == (expected.status, expected.out)
     assert max(most) == 2

@@ -64,11 +64,11 @@ def to_html(frame: pd.DataFrame) -> str | None:
         main_count = len(main_columns(frame, layout))
 
     table = _pandas_html(shown) or ""
-    table = _with_low_rows(table, _headings(shown), frame.index.nlevels + main_count)
+    table = _with_low_rows(table, _column_headings(shown), frame.index.nlevels + main_count)
     has_all_columns = len(frame.columns) <= (_max_columns() or len(frame.columns))
     style = ""
     if has_all_columns:  # otherwise the positions would be wrong
-        name, style = _alignment(shown)
+        name, style = _alignment_css(shown)
         table = table.replace('class="dataframe', f'class="dataframe {name}', 1)
 
     caption = []
@@ -101,12 +101,12 @@ def _pandas_html(frame: pd.DataFrame) -> str | None:
     return html
 
 
-def _headings(frame: pd.DataFrame) -> list[str]:
+def _column_headings(frame: pd.DataFrame) -> list[str]:
     names = [*frame.index.names, *frame.columns.get_level_values(-1)]
     return ["" if name is None else str(name) for name in names]
 
 
-def _alignment(frame: pd.DataFrame) -> tuple[str, str]:
+def _alignment_css(frame: pd.DataFrame) -> tuple[str, str]:
     """Return a class for the table, and the rule that aligns its text on the left."""
     positions = [position for position, dtype in enumerate(frame.dtypes, 1) if not is_numeric_dtype(dtype)]
     name = "-".join(map(str, ["snapkit", frame.index.nlevels, *positions]))

@@ -50,15 +50,15 @@ def main_columns(frame: pd.DataFrame, layout: Layout) -> list[Hashable]:
             break
         in_front.append(name)
     added = [name for name in frame.columns if name not in known]
-    return _existing(frame, [*in_front, *layout.main, *added])
+    return _existing_columns(frame, [*in_front, *layout.main, *added])
 
 
 def display_order(frame: pd.DataFrame, layout: Layout) -> list[Hashable]:
     """Return all columns, the main ones first."""
-    return _existing(frame, [*main_columns(frame, layout), *layout.secondary, *frame.columns])
+    return _existing_columns(frame, [*main_columns(frame, layout), *layout.secondary, *frame.columns])
 
 
-def _existing(frame: pd.DataFrame, names: Iterable[Hashable]) -> list[Hashable]:
+def _existing_columns(frame: pd.DataFrame, names: Iterable[Hashable]) -> list[Hashable]:
     return [name for name in dict.fromkeys(names) if name in frame.columns]
 
 

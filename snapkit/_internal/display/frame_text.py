@@ -96,7 +96,7 @@ def _fitted_table(frame: pd.DataFrame, layout: Layout, available: int) -> str:
     order = display_order(frame, layout)
     columns = _fitting_columns(rows, order, len(main_columns(frame, layout)), available)
     is_truncated = len(rows) < len(frame)
-    table = "\n".join(_lines(columns, _widths(columns, available), is_truncated))
+    table = "\n".join(_table_lines(columns, _column_widths(columns, available), is_truncated))
 
     omitted = order[len(columns) - rows.index.nlevels :]
     caption = []
@@ -126,9 +126,9 @@ def _rows_at_each_end(count: int) -> int:
 
 def _fitting_columns(rows: pd.DataFrame, order: Sequence[Hashable], main_count: int, available: int) -> list[_Column]:
     """Return the index and the first columns. Text wraps to make room for a main column, but for no other."""
-    columns = [_column(pd.Series(rows.index.get_level_values(level))) for level in range(rows.index.nlevels)]
+    columns = [_format_column(pd.Series(rows.index.get_level_values(level))) for level in range(rows.index.nlevels)]
     for position, name in enumerate(order):
-        extended = [*columns, _column(rows[name])]
+        extended = [*columns, _format_column(rows[name])]
         needed = [column.min_width if position < main_count else column.width for column in extended]
         if position > 0 and line_width(needed) > available:
             break
@@ -136,7 +136,7 @@ def _fitting_columns(rows: pd.DataFrame, order: Sequence[Hashable], main_count: 
     return columns
 
 
-def _column(values: pd.Series[Any]) -> _Column:
+def _format_column(values: pd.Series[Any]) -> _Column:
     has_utc_times = isinstance(values.dtype, pd.DatetimeTZDtype) and str(values.dtype.tz) == "UTC"
     if has_utc_times:
         cells = values.dt.strftime("%Y-%m-%d %H:%M:%S").fillna("NaT").tolist()
@@ -144,19 +144,19 @@ def _column(values: pd.Series[Any]) -> _Column:
         lines = values.reset_index(drop=True).to_string(index=False).splitlines()
         cells = [line.strip() for line in lines]
     else:
-        cells = [_cell(value) for value in values.tolist()]
-    heading = "" if values.name is None else _cell(values.name)
+        cells = [_format_cell(value) for value in values.tolist()]
+    heading = "" if values.name is None else _format_cell(values.name)
     has_numbers = is_numeric_dtype(values.dtype) and not is_bool_dtype(values.dtype)
     return _Column(heading, cells, has_numbers, has_utc_times)
 
 
-def _cell(value: object) -> str:
+def _format_cell(value: object) -> str:
     if isinstance(value, float) and pd.isna(value):
         return "NaN"
     return plain_line(shorten(str(value), MAX_LENGTH).replace("\n", r"\n"))
 
 
-def _widths(columns: Sequence[_Column], available: int) -> list[int]:
+def _column_widths(columns: Sequence[_Column], available: int) -> list[int]:
     """Return the width of each column. IDs wrap last, because people copy them."""
     widths = [column.width for column in columns]
     with_whole_ids = [column.width if column.has_ids else column.min_width for column in columns]
@@ -165,18 +165,18 @@ def _widths(columns: Sequence[_Column], available: int) -> list[int]:
     return narrowed(widths, [column.min_width for column in columns], available)
 
 
-def _lines(columns: Sequence[_Column], widths: Sequence[int], is_truncated: bool) -> Iterator[str]:
+def _table_lines(columns: Sequence[_Column], widths: Sequence[int], is_truncated: bool) -> Iterator[str]:
     rows = list(zip(*(column.cells for column in columns), strict=True))
     lines = [tuple(column.heading for column in columns)]
     for number, row in enumerate(rows):
         if is_truncated and number == len(rows) // 2:
             lines.append(tuple("..."[:width] for width in widths))
-        lines += zip_longest(*map(_wrapped, row, widths), fillvalue="")
+        lines += zip_longest(*map(_wrap_cell, row, widths), fillvalue="")
     numbers = [position for position, column in enumerate(columns) if column.has_numbers]
     return (line.rstrip() for line in aligned(lines, right=numbers, gap=GAP))
 
 
-def _wrapped(cell: str, width: int) -> list[str]:
+def _wrap_cell(cell: str, width: int) -> list[str]:
     if len(cell) <= width:
         return [cell]
     lines = textwrap.wrap(cell, width, break_on_hyphens=False)

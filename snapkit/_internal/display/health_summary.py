@@ -55,7 +55,9 @@ def cluster_headline(jobs: Iterable[Job], nodes: Iterable[Node]) -> str:
                 failed_types.add(job.type)
     clauses = _job_clauses(counts, "batch job" if failed_types <= {"batch", "sysbatch"} else "other job")
     if not clauses and unhealthy_runs:
-        clauses = [f"{counted(unhealthy_runs, 'run')} of a periodic or dispatched job {_need(unhealthy_runs)}"]
+        clauses = [
+            f"{counted(unhealthy_runs, 'run')} of a periodic or dispatched job {_attention_phrase(unhealthy_runs)}"
+        ]
     if not clauses and promotions:
         waits = "waits" if promotions == 1 else "wait"
         clauses = ["No job is down", f"{counted(promotions, 'deployment')} {waits} for manual promotion"]
@@ -78,10 +80,10 @@ def _job_clauses(counts: Counter[str], failed_noun: str) -> list[str]:
         return [clause, f"{counted(failed, failed_noun)} failed"] if failed else [clause]
     if failed:
         return [f"{failed:,} {of_all} failed"]
-    return [f"{impaired:,} {of_all} {_need(impaired)}"] if impaired else []
+    return [f"{impaired:,} {of_all} {_attention_phrase(impaired)}"] if impaired else []
 
 
-def _need(count: int) -> str:
+def _attention_phrase(count: int) -> str:
     return "needs attention" if count == 1 else "need attention"
 
 

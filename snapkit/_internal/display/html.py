@@ -60,7 +60,7 @@ def _plain_character(character: str) -> str:
 
 
 @cache
-def _environment() -> Environment:
+def _jinja_environment() -> Environment:
     import jinja2
 
     environment = jinja2.Environment(
@@ -79,7 +79,7 @@ def _environment() -> Environment:
 
 def render(template: str, **values: Any) -> str:
     """Render a template as HTML."""
-    rendered = _environment().get_template(template).render(values)
+    rendered = _jinja_environment().get_template(template).render(values)
     return rendered if template in _PAGES else without_math(rendered)
 
 

@@ -98,19 +98,19 @@ class Axis:
     def when(self, earliest: datetime | None, latest: datetime | None) -> str:
         """Return the time of a change, or its limits. The date is left out if it is that of all snapshots."""
         if earliest is None:
-            return "time unknown" if latest is None else f"before {self._clock(latest, round_up=True)}"
+            return "time unknown" if latest is None else f"before {self._format_tick(latest, round_up=True)}"
         if latest is None:
-            return f"after {self._clock(earliest)}"
+            return f"after {self._format_tick(earliest)}"
         if earliest.date() != latest.date():
             return f"between {self._day_and_time(earliest)} and {self._day_and_time(latest, round_up=True)}"
-        first = self._clock(earliest)
-        if first == self._clock(latest):
+        first = self._format_tick(earliest)
+        if first == self._format_tick(latest):
             return first
         day, _, _ = first.rpartition(" ")
-        last = self._clock(latest, round_up=True).removeprefix(f"{day} ")
+        last = self._format_tick(latest, round_up=True).removeprefix(f"{day} ")
         return f"between {first} and {last}"
 
-    def _clock(self, time: datetime, *, round_up: bool = False) -> str:
+    def _format_tick(self, time: datetime, *, round_up: bool = False) -> str:
         if self.is_one_day and time.date() == self._times[0].date():
             return format_clock(time)
         return self._day_and_time(time, round_up=round_up)

@@ -26,7 +26,7 @@ def chart_ticks(start: int, end: int) -> dict[int, str]:
     labels = {}
     previous_date = ""
     for time in times:
-        moment = _moment(time)
+        moment = _to_datetime(time)
         date = format_date(moment)
         label = format_clock(moment, seconds=times.step < MINUTE)
         if times.step >= DAY:
@@ -43,7 +43,7 @@ def report_ticks(start: int, end: int) -> dict[int, str]:
     times = _round_times(start, end, _REPORT_STEPS)
     labels = {}
     for time in times:
-        moment = _moment(time)
+        moment = _to_datetime(time)
         if times.step < MINUTE:
             labels[time] = format_clock(moment)
         elif times.step < DAY:
@@ -61,5 +61,5 @@ def _round_times(start: int, end: int, steps: Sequence[int]) -> range:
     return range(first, end + 1, step)
 
 
-def _moment(time: int) -> datetime:
+def _to_datetime(time: int) -> datetime:
     return EPOCH + timedelta(seconds=time // SECOND)

@@ -32,17 +32,17 @@ class Records(Protocol):
 def read(snapshot: Records, table: str, kind: type[T]) -> list[T]:
     """Return the records of a table. A corrupt one is a `RecordError`."""
     with suppress(*MSGSPEC_ERRORS):  # Most tables have no irregular record.
-        return list(map(prepare(kind).decode, _packed(snapshot, table)))
-    return [decode_record(record, table, kind) for record in _packed(snapshot, table)]
+        return list(map(prepare(kind).decode, _packed_records(snapshot, table)))
+    return [decode_record(record, table, kind) for record in _packed_records(snapshot, table)]
 
 
 def read_intact(snapshot: Records, table: str, kind: type[T]) -> list[T]:
     """Return the records of a table that can be decoded. A corrupt one may be the reason for a restore."""
-    structs = (decoded(record, kind) for record in _packed(snapshot, table))
+    structs = (decoded(record, kind) for record in _packed_records(snapshot, table))
     return [struct for struct in structs if struct is not None]
 
 
-def _packed(snapshot: Records, table: str) -> Iterable[Buffer]:
+def _packed_records(snapshot: Records, table: str) -> Iterable[Buffer]:
     return with_masked_events(table, (value for _, value in snapshot.raw(table)), snapshot.mask)
 
 

@@ -83,14 +83,14 @@ class Procedure:
         all_values = {**self.defaults, **(values or {})}
         instructions = []
         for step in _other_steps.get({}).get(self.title, self.steps):
-            if text := _text(step, facts):
-                text = _filled(with_manual_paths(text), all_values)
-                command = _filled(" &&\n".join(step.commands), all_values)
+            if text := _step_text(step, facts):
+                text = _fill_template(with_manual_paths(text), all_values)
+                command = _fill_template(" &&\n".join(step.commands), all_values)
                 instructions.append(Instruction(text, command))
         return instructions
 
 
-def _text(step: Step, facts: Mapping[str, bool | None]) -> str:
+def _step_text(step: Step, facts: Mapping[str, bool | None]) -> str:
     """Return the text of a step, or "" if the step does not apply."""
     if step.condition is None:
         return step.text
@@ -102,5 +102,5 @@ def _text(step: Step, facts: Mapping[str, bool | None]) -> str:
     return ""
 
 
-def _filled(template: str, values: Mapping[str, str]) -> str:
+def _fill_template(template: str, values: Mapping[str, str]) -> str:
     return re.sub(r"<([a-z_]+)>", lambda match: values[match[1]], template)

@@ -58,7 +58,7 @@ class BoltLog:
             if isinstance(leaf, DamagedPage):
                 entries = self._salvage(leaf)
             elif all(len(key) == KEY_SIZE for key, _ in leaf.pairs):
-                entries = (StoredEntry(_index(key), value) for key, value in leaf.pairs)
+                entries = (StoredEntry(_index_from_key(key), value) for key, value in leaf.pairs)
             else:
                 raise ArchiveError("The keys of the log are not Raft indexes.", "", "Specify a Nomad server's raft.db.")
             for entry in entries:
@@ -76,7 +76,7 @@ class BoltLog:
         if self._file.has_changed():  # a running server has reused the page
             raise ArchiveError(damaged.message)
         page, low_key, high_key = damaged.subtree
-        low, high = _index(low_key), None if high_key is None else _index(high_key)
+        low, high = _index_from_key(low_key), None if high_key is None else _index_from_key(high_key)
         self.damage.append(Damage(damaged.message, "unreadable", None if high is None else high - 1))
         free, all_leaves = self._file.free, self._found_leaves
         end = len(all_leaves) if high is None else bisect_left(all_leaves, (high,))
@@ -103,7 +103,7 @@ class BoltLog:
             if node is None and not is_free:
                 self._unreadable.add(number)
             if node and node.pairs and all(len(key) == KEY_SIZE for key, _ in node.pairs):
-                first, last = _index(node.pairs[0][0]), _index(node.pairs[-1][0])
+                first, last = _index_from_key(node.pairs[0][0]), _index_from_key(node.pairs[-1][0])
                 leaves.append(_FoundLeaf(first, last, number, 0 < last - first == len(node.pairs) - 1))
             number += 1 if node is None or is_free else node.pages  # the overflow pages of a free one may be reused
         return sorted(leaves)
@@ -115,7 +115,7 @@ class BoltLog:
             node = self._file.node(leaf.page)
             if node is not None and leaf.first > last and (high is None or leaf.last < high):
                 last = leaf.last
-                yield from (StoredEntry(_index(key), value) for key, value in node.pairs)
+                yield from (StoredEntry(_index_from_key(key), value) for key, value in node.pairs)
 
     def _newest_copies(self, leaves: list[_FoundLeaf], high: int | None) -> Iterator[StoredEntry]:
         """Yield an intact copy of each entry in some leaves. Leaders replace entries, so the highest term wins."""
@@ -124,7 +124,7 @@ class BoltLog:
         for leaf, following in zip(leaves, [*leaves[1:], None], strict=False):
             node = self._file.node(leaf.page)
             for key, value in node.pairs if node else ():
-                index, term = _index(key), self._term_of(value)
+                index, term = _index_from_key(key), self._term_of(value)
                 if term is not None and (high is None or index < high) and term > best.get(index, (-1,))[0]:
                     best[index] = term, value
             for index in sorted(index for index in best if following is None or index < following.first):
@@ -170,5 +170,5 @@ class BoltLog:
             self.damage.append(Damage(f"The freelist (page {number}) lists pages that are in use.", "unknown"))
 
 
-def _index(key: bytes) -> int:
+def _index_from_key(key: bytes) -> int:
     return int.from_bytes(key[:KEY_SIZE], "big")

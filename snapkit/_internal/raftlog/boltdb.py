@@ -163,7 +163,7 @@ class BoltFile:
         if not self.metas:
             return DamagedPage(Subtree(0), NO_META)
         buckets: dict[bytes, memoryview] = {}
-        for leaf in self._leaves(self.metas[0].root):
+        for leaf in self._walk_leaves(self.metas[0].root):
             if isinstance(leaf, DamagedPage):
                 return DamagedPage(Subtree(leaf.subtree.page), leaf.message)
             buckets.update(leaf.pairs)
@@ -183,19 +183,23 @@ class BoltFile:
             )
         root, _ = _BUCKET.unpack_from(header)
         if root:
-            yield from self._leaves(root, only_ends)
+            yield from self._walk_leaves(root, only_ends)
         else:  # a small bucket is stored inline
             parent = self.metas[0].root
             inline = _parse(header[_BUCKET.size :])
-            yield inline if inline and not inline.children else DamagedPage(Subtree(parent), _damaged(parent))
+            yield (
+                inline
+                if inline and not inline.children
+                else DamagedPage(Subtree(parent), _damaged_page_message(parent))
+            )
 
-    def _leaves(self, root: int, only_ends: bool = False) -> Iterator[TreeNode | DamagedPage]:
+    def _walk_leaves(self, root: int, only_ends: bool = False) -> Iterator[TreeNode | DamagedPage]:
         stack = [Subtree(root)]
         while stack:
             subtree = stack.pop()
             node = self._node_of(subtree)
             if node is None:
-                yield DamagedPage(subtree, self._reason(subtree.page))
+                yield DamagedPage(subtree, self._damage_reason(subtree.page))
             elif node.children:
                 ends = [key for _, key in node.children[1:]] + [subtree.high]
                 children = [Subtree(page, key, end) for (page, key), end in zip(node.children, ends, strict=True)]
@@ -217,10 +221,10 @@ class BoltFile:
             self._cache[subtree] = node
         return node
 
-    def _reason(self, number: int) -> str:
+    def _damage_reason(self, number: int) -> str:
         if len(self.used) <= number < self.metas[0].pages:
             return f"The file is truncated before page {number}."
-        return _damaged(number)
+        return _damaged_page_message(number)
 
     def node(self, number: int) -> TreeNode | None:
         """Return a page as a leaf or a branch. None if it is neither, or is damaged."""
@@ -277,7 +281,7 @@ class BoltFile:
         return free
 
 
-def _damaged(number: int) -> str:
+def _damaged_page_message(number: int) -> str:
     return f"Page {number} is damaged."
 
 
@@ -294,7 +298,7 @@ def _meta_at(file: BinaryIO, offset: int) -> MetaPage | None:
         return None
     magic, version, size, _, root, _, freelist, pages, transaction, checksum = _META.unpack_from(page, _PAGE.size)
     valid = (magic, version) == (MAGIC, VERSION) and size in PAGE_SIZES and offset in (0, size)
-    if valid and checksum == _fnv(page[_PAGE.size : -8]):
+    if valid and checksum == _fnv1a_hash(page[_PAGE.size : -8]):
         return MetaPage(size, root, freelist, pages, transaction)
     return None
 
@@ -340,7 +344,7 @@ def write_buckets(path: Path, buckets: Mapping[bytes, Sequence[tuple[bytes, byte
             fields = (MAGIC, VERSION, PAGE_SIZE, 0, root, 0, free, writer.pages, number)
             meta = _META.pack(*fields, 0)[:-8]
             file.seek(number * PAGE_SIZE)
-            file.write(_PAGE.pack(number, META, 0, 0) + meta + _fnv(meta).to_bytes(8, "little"))
+            file.write(_PAGE.pack(number, META, 0, 0) + meta + _fnv1a_hash(meta).to_bytes(8, "little"))
 
 
 class _DatabaseWriter:
@@ -350,12 +354,12 @@ class _DatabaseWriter:
 
     def tree(self, pairs: Sequence[tuple[bytes, bytes]], flags: int = 0) -> int:
         """Write pairs as leaves and branches. Return the number of the root page."""
-        level = self._level(LEAF, [(key, value, flags) for key, value in pairs])
+        level = self._write_level(LEAF, [(key, value, flags) for key, value in pairs])
         while len(level) > 1:
-            level = self._level(BRANCH, level)
+            level = self._write_level(BRANCH, level)
         return level[0][2]
 
-    def _level(self, flag: int, elements: Sequence[_Element]) -> list[_Element]:
+    def _write_level(self, flag: int, elements: Sequence[_Element]) -> list[_Element]:
         """Write the pages of one level. Return the elements of the branches above them."""
         above = []
         for start in range(0, len(elements) or 1, PAGE_ELEMENTS):
@@ -383,7 +387,7 @@ class _DatabaseWriter:
         return number
 
 
-def _fnv(data: bytes) -> int:
+def _fnv1a_hash(data: bytes) -> int:
     """Return the 64-bit FNV-1a hash."""
     value = 0xCBF29CE484222325
     for byte in data:

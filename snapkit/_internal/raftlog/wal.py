@@ -49,7 +49,7 @@ def segments(folder: Path) -> list[Segment]:
         return unlisted(folder, ())
     pairs = dict(read_bucket(folder / METADATA, b"wal-meta"))
     try:
-        listed = [_segment(folder, item) for item in json.loads(bytes(pairs[b"m"]))["Segments"] or ()]
+        listed = [_parse_segment(folder, item) for item in json.loads(bytes(pairs[b"m"]))["Segments"] or ()]
     except (KeyError, TypeError, ValueError, OverflowError, RecursionError) as error:
         message = "The list of segments can't be read."
         raise ArchiveError(message, str(folder / METADATA), "`snapkit rebuild` does not need it.") from error
@@ -67,7 +67,7 @@ def metadata_damage(folder: Path) -> str:
     return read_consistently(folder / METADATA, check)
 
 
-def _segment(folder: Path, item: Mapping[str, Any]) -> Segment:
+def _parse_segment(folder: Path, item: Mapping[str, Any]) -> Segment:
     """Return a segment from the list, such as `{"BaseIndex": 1, "ID": 1, "MinIndex": 1, "MaxIndex": 0}`."""
     base, number, first, last = (int(item[name]) for name in ("BaseIndex", "ID", "MinIndex", "MaxIndex"))
     return Segment(folder / f"{base:020d}-{number:016x}.wal", base, number, first, last or None)

@@ -46,7 +46,7 @@ class Form:
         return self.pattern.sub(replaced, text)
 
 
-def _form(name: str, *patterns: str, is_guess: bool = False) -> Form:
+def _credential_form(name: str, *patterns: str, is_guess: bool = False) -> Form:
     return Form(name, "|".join(patterns), is_guess)
 
 
@@ -78,27 +78,27 @@ URL = Form(
     flags=re.UNICODE,
 )
 PASSWORDS = (
-    _form("password hash", r"\$(?:2[aby]|5|6|apr1|argon2id?|y)\$[\w./$=,+-]{20,}"),
-    _form("password", r"(?i:password|passwd|secret|token|api_?key)=(?!masked:)([^\s\"'$&;,]{6,})"),
+    _credential_form("password hash", r"\$(?:2[aby]|5|6|apr1|argon2id?|y)\$[\w./$=,+-]{20,}"),
+    _credential_form("password", r"(?i:password|passwd|secret|token|api_?key)=(?!masked:)([^\s\"'$&;,]{6,})"),
 )
 TOKENS = (
-    _form("private key", r"-----BEGIN [A-Z ]{0,40}PRIVATE KEY(?s:.*?-----END|.*)"),
-    _form("JSON Web Token", r"(?<![\w-])eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*"),
-    _form("AWS key", r"\b(?:AKIA|ASIA)[A-Z0-9]{16}\b"),
-    _form("GitHub or GitLab token", r"\b(?:gh[oprsu]_|github_pat_|glpat-)[\w-]{20,}"),
-    _form("Google API key", r"\bAIza[\w-]{35,}"),
-    _form("Slack token", r"\bxox[a-z]-[\w-]{10,}|hooks\.slack\.com/services/[\w/]+"),
-    _form("Stripe key", r"\b[rs]k_live_\w{16,}"),
-    _form("Vault token", r"\b(?:hv[brs]\.[\w-]{20,}|s\.[A-Za-z0-9]{24}\b)"),
+    _credential_form("private key", r"-----BEGIN [A-Z ]{0,40}PRIVATE KEY(?s:.*?-----END|.*)"),
+    _credential_form("JSON Web Token", r"(?<![\w-])eyJ[\w-]{8,}\.[\w-]{8,}\.[\w-]*"),
+    _credential_form("AWS key", r"\b(?:AKIA|ASIA)[A-Z0-9]{16}\b"),
+    _credential_form("GitHub or GitLab token", r"\b(?:gh[oprsu]_|github_pat_|glpat-)[\w-]{20,}"),
+    _credential_form("Google API key", r"\bAIza[\w-]{35,}"),
+    _credential_form("Slack token", r"\bxox[a-z]-[\w-]{10,}|hooks\.slack\.com/services/[\w/]+"),
+    _credential_form("Stripe key", r"\b[rs]k_live_\w{16,}"),
+    _credential_form("Vault token", r"\b(?:hv[brs]\.[\w-]{20,}|s\.[A-Za-z0-9]{24}\b)"),
 )
 RANDOM = (
-    _form(
+    _credential_form(
         "random text",
         _PUBLIC_KEY,
         r"(?<![A-Za-z0-9])(?=[a-z0-9]*[A-Z])(?=[A-Z0-9]*[a-z])(?=[A-Za-z]*\d[A-Za-z]*\d)[A-Za-z0-9]{20,}",
         is_guess=True,
     ),
-    _form(
+    _credential_form(
         "random digits",
         _PUBLIC_KEY,
         r"(?<![A-Za-z0-9-])(?<!sha256:)(?=\d*[a-f])[0-9a-f]{32,}(?![A-Za-z0-9-])",
@@ -106,12 +106,12 @@ RANDOM = (
     ),
 )
 SETTINGS = (
-    _form(
+    _credential_form(
         "password hash",
         r"\{(?i:S?SHA\d{0,3}|S?MD5|CRYPT|PLAIN)\}([^\s\"',]{6,})",
         r"\$\$?(?:1|2[abxy]?|5|6|7|apr1|argon2i?d?|g?y|scrypt|pbkdf2[\w-]{0,10})\$([\w./$=,+-]{12,})",
     ),
-    _form(
+    _credential_form(
         "URL",
         r"://(?!masked:)([^\s:/@\"']{0,100}:(?!\d{1,5}[/?#])[^\s\"']{1,200})@(?=[\w\[$])",  # with `#`, `/` or `?`
         rf"\b(?:{_NOTIFIERS})://([^\s\"'`,]+)",
@@ -119,13 +119,13 @@ SETTINGS = (
         r"(?<![^\s\"'=(])(?!masked:|mailto:)([\w.-]{1,100}:(?!//)[^\s\"']{1,200})@"
         r"(?!sha\d{3}:)(?=tcp\(|unix\(|[\w.-]{1,253}+(?::\d|/))",
     ),
-    _form(
+    _credential_form(
         "link with a token",
         _URL_START + r"/(?:s|d|fi|share|shared|hooks?|webhooks?(?:/\d{1,30})?|push|ping)/((?=[\w-]*[\dA-Z])[\w-]{10,})",
         _URL_START + r"(?<!allocations)(?<!allocation)(?<!clients)[/#]([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})",
         r"/bot(\d{5,12}:[\w-]{20,})",
     ),
-    _form(
+    _credential_form(
         "password",
         rf"{_NAME}[\"']?(?: = |=){_NO_CREDENTIAL}{_SCHEME}{_VALUE}",
         rf"{_NAME}[\"'] ?: ?[\"']{_NO_CREDENTIAL}{_SCHEME}([^\"'\n]{{1,500}})",  # JSON
@@ -135,7 +135,7 @@ SETTINGS = (
         r"\b(?:Bearer|Basic) +(?=[\w.~+/=-]{1,100}[\dA-Z=])([\w.~+/=-]{8,})(?!:)",
         r"(?i:(?:basic|digest)_?auth\.users)=([^\s\"']+)",
     ),
-    _form(
+    _credential_form(
         "password",
         rf"(?<!/){_PASSWORD_NAME}: ?{_NO_CREDENTIAL}{_SCHEME}{_VALUE}",
         # Errors continue with words or a path after the colon: `failed to renew token: permission denied`.
@@ -171,12 +171,12 @@ def mask_credentials(text: str, mask: Mask, *, free_text: bool = False) -> str:
     if mask is None or not (_HINT_OF_GUESS if free_text else _HINT).search(text):
         return text
     if len(text) > MAX_CACHED:
-        return _masked.__wrapped__(text, mask, free_text)
-    return _masked(text, mask, free_text)
+        return _mask_text.__wrapped__(text, mask, free_text)
+    return _mask_text(text, mask, free_text)
 
 
 @lru_cache(maxsize=20_000)  # most strings occur in many records
-def _masked(text: str, mask: Callable[[bytes], str], free_text: bool) -> str:
+def _mask_text(text: str, mask: Callable[[bytes], str], free_text: bool) -> str:
     def replacement(secret: str) -> str:
         if MASKED.fullmatch(secret.rstrip(").,;")):
             return secret

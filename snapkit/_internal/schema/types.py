@@ -417,7 +417,7 @@ def parse_type(text: str, content: Content = "") -> Type:
     if text.startswith("map["):
         return Type("map", parse_type(text[text.index("]") + 1 :], content), content=content)
     text = text.removesuffix("?")
-    if text in _definitions()["structs"]:
+    if text in _load_definitions()["structs"]:
         return Type("struct", struct=text)
     return Type(text, content=content)
 
@@ -465,38 +465,38 @@ def _value_of(mark: str, definition: str) -> str:
 
 
 @cache
-def _definitions() -> dict[str, dict[str, dict[str, str]]]:
+def _load_definitions() -> dict[str, dict[str, dict[str, str]]]:
     text = files(__package__).joinpath("nomad_types.json").read_text(encoding="utf-8")
     definitions: dict[str, dict[str, dict[str, str]]] = json.loads(text)
     return definitions
 
 
-def _marked(mark: str) -> dict[str, str]:
+def _fields_with_mark(mark: str) -> dict[str, str]:
     """Return the fields that have a mark, as `Struct.Field`, with the word after the mark."""
     return {
         f"{struct}.{name}": _value_of(mark, definition)
-        for struct, known in _definitions()["structs"].items()
+        for struct, known in _load_definitions()["structs"].items()
         for name, definition in known.items()
         if mark in definition
     }
 
 
 #: The sensitivity of each field that has one: `Struct.Field` -> sensitivity.
-SENSITIVE = cast("Mapping[str, Sensitivity]", _marked("sensitive: "))
+SENSITIVE = cast("Mapping[str, Sensitivity]", _fields_with_mark("sensitive: "))
 #: The fields that are masked by default.
 SECRETS = frozenset(place for place, sensitivity in SENSITIVE.items() if sensitivity in ("always", "may"))
 #: The integer fields that are times: `Struct.Field` -> unit, as in NumPy. The data itself does not show it.
-INTEGER_TIMES: Mapping[str, str] = _marked("time in ")
+INTEGER_TIMES: Mapping[str, str] = _fields_with_mark("time in ")
 #: The durations that are text in Nomad's JSON, as `Struct.Field`.
-TEXT_DURATIONS = frozenset(_marked("text in JSON"))
+TEXT_DURATIONS = frozenset(_fields_with_mark("text in JSON"))
 #: The fields that identify the items of a list: struct -> field. It is unique in each list that users write.
-LIST_NAMES: Mapping[str, str] = dict(place.rsplit(".", 1) for place in _marked("names the item"))
+LIST_NAMES: Mapping[str, str] = dict(place.rsplit(".", 1) for place in _fields_with_mark("names the item"))
 
 
 @cache
 def releases() -> tuple[str, ...]:
     """Return the releases that `Field.since` and `Field.last` name, oldest first."""
-    return tuple(_definitions()["releases"])
+    return tuple(_load_definitions()["releases"])
 
 
 #: The comparisons in the version range of a snapshot.
@@ -512,7 +512,7 @@ def format_version_range(specifier: str) -> str:
 @cache
 def fields(struct: str) -> Mapping[str, Field]:
     """Return the fields of a struct by name, from all known releases. Empty for an unknown struct."""
-    definitions = _definitions()["structs"].get(struct, {})
+    definitions = _load_definitions()["structs"].get(struct, {})
     return {name: _parse_field(struct, name, definition) for name, definition in definitions.items()}
 
 
@@ -525,7 +525,9 @@ def set_by_server(struct: str, *kinds: SetByServer) -> frozenset[str]:
 
 def names_set_by_server(*kinds: SetByServer) -> frozenset[str]:
     """Return the names of such fields in all structs, for code that has a path but not its type."""
-    return frozenset(place.rpartition(".")[2] for place, kind in _marked("set by server: ").items() if kind in kinds)
+    return frozenset(
+        place.rpartition(".")[2] for place, kind in _fields_with_mark("set by server: ").items() if kind in kinds
+    )
 
 
 def type_name(byte: int) -> str:

@@ -35,7 +35,7 @@ class Grants:
     @cached_property
     def closest_first(self) -> list[str]:
         """The rules, the most specific first. An exact name comes before every glob."""
-        return sorted(self.by_name, key=lambda rule: ("*" not in rule, _closeness(rule)), reverse=True)
+        return sorted(self.by_name, key=lambda rule: ("*" not in rule, _specificity_key(rule)), reverse=True)
 
     def closest(self, name: str) -> str | None:
         """Return the most specific rule that matches a name."""
@@ -66,7 +66,7 @@ def matches(rule: str, name: str) -> bool:
     return True
 
 
-def _closeness(rule: str) -> tuple[int, bytes]:
+def _specificity_key(rule: str) -> tuple[int, bytes]:
     """Return a sort key that is higher for more specific rules. If two are equal, a server uses the last by name."""
     text = rule.encode()
     return len(text) - text.count(b"*"), text
@@ -109,7 +109,7 @@ class Acl:
                         self.grants["variable"].add(name, path["Capabilities"] or ())
         for scope in UNLABELLED:
             blocks = [policy[scope.title()] for policy in policies if policy[scope.title()] is not None]
-            if granted := _granted(scope, blocks):
+            if granted := _granted_capabilities(scope, blocks):
                 self.grants[scope].add("", granted)
 
     def has(self, scope: str, rule: str, capability: str) -> bool:
@@ -147,7 +147,7 @@ class Acl:
     allow_plugin = partialmethod(_allow, "plugin", "")
 
 
-def _granted(scope: str, blocks: Sequence[Mapping[str, Any]]) -> set[str]:
+def _granted_capabilities(scope: str, blocks: Sequence[Mapping[str, Any]]) -> set[str]:
     """Return the combined capabilities of unlabelled blocks, such as `node { policy = "write" }`."""
     capabilities = {capability for block in blocks for capability in block.get("Capabilities") or ()}
     if DENY in capabilities:

@@ -90,7 +90,7 @@ def _policy_lines(before: bytes | None, after: bytes, mask: Mask) -> Iterator[st
     if now:
         yield f"The policy is now attached to {now}."
     if now and change is not None:  # All of it is new to this workload.
-        yield from _allowed(after, mask)
+        yield from _permission_lines(after, mask)
 
 
 def policy_notes(name: str, before: bytes | None, after: bytes) -> Iterator[str]:
@@ -110,10 +110,10 @@ def _all_permissions(before: bytes | None, after: bytes, mask: Mask) -> Iterator
         return
     if before is not None:
         yield "The earlier rules can't be parsed."
-    yield from _allowed(after, mask)
+    yield from _permission_lines(after, mask)
 
 
-def _allowed(policy: bytes | None, mask: Mask) -> list[str]:
+def _permission_lines(policy: bytes | None, mask: Mask) -> list[str]:
     permissions = compare_policies(None, policy)
     if not permissions:
         return ["The policy allows nothing."]
@@ -124,8 +124,8 @@ def _allowed(policy: bytes | None, mask: Mask) -> list[str]:
 
 def _holder_lines(table: str, before: bytes | None, after: bytes, name: str, roles: Mapping[str, str]) -> Iterator[str]:
     """Yield the policies and roles that a token or a role gained and lost."""
-    was_management, old = _links(before, roles)
-    is_management, new = _links(after, roles)
+    was_management, old = _linked_policies_and_roles(before, roles)
+    is_management, new = _linked_policies_and_roles(after, roles)
     if before is None:
         if is_management:
             yield "This is a management token, which may do everything."
@@ -144,7 +144,9 @@ def _holder_lines(table: str, before: bytes | None, after: bytes, name: str, rol
                 yield f"{kind.capitalize()} {link} was {verb} {name}."
 
 
-def _links(record: bytes | None, roles: Mapping[str, str]) -> tuple[bool, dict[tuple[str, str], str]]:
+def _linked_policies_and_roles(
+    record: bytes | None, roles: Mapping[str, str]
+) -> tuple[bool, dict[tuple[str, str], str]]:
     """Return whether a record is a management token, and the names of its policies and roles by kind and ID."""
     fields = pick(record or EMPTY_MAP, _LINKS)
     links = {}

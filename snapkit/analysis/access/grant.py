@@ -43,19 +43,23 @@ class Grant:
     def describe(self, mask: Mask, *, gerund: bool = False) -> str:
         """Return a phrase that can follow `may` or `may no longer`. With `gerund`, it can follow `allows`."""
         conjunction = "or" if self.is_lost else "and"
-        phrases = activities(self.scope, self.capabilities, self._objects(), gerund=gerund, conjunction=conjunction)
+        phrases = activities(
+            self.scope, self.capabilities, self._objects_phrase(), gerund=gerund, conjunction=conjunction
+        )
         text = joined_phrases(phrases, conjunction)
-        if len(phrases) > 1 and self._where():
+        if len(phrases) > 1 and self._namespace_phrase():
             text += ","  # or the namespace would seem to belong to the last phrase only
-        return mask_credentials(f"{text}{self._where()}{self._except()}{self._remark()}", mask)
+        return mask_credentials(
+            f"{text}{self._namespace_phrase()}{self._exceptions_phrase()}{self._uncertainty_remark()}", mask
+        )
 
     def line(self, heading: str, mask: Mask) -> str:
         """Return a line with the namespace first: `Now allowed in namespace shop: read logs`."""
-        what = self._what(self._objects())
-        limits = f"{self._except()}{self._remark()}"
+        what = self._activity_phrase(self._objects_phrase())
+        limits = f"{self._exceptions_phrase()}{self._uncertainty_remark()}"
         if self.scope == "namespace":
-            return mask_credentials(f"{heading}{self._where()}{limits}: {what}", mask)
-        return mask_credentials(f"{heading}{self._where()}: {what}{limits}", mask)
+            return mask_credentials(f"{heading}{self._namespace_phrase()}{limits}: {what}", mask)
+        return mask_credentials(f"{heading}{self._namespace_phrase()}: {what}{limits}", mask)
 
     def loss_line(self, mask: Mask) -> str:
         """Return the line of a loss. With exceptions, it avoids a negation that the reader would have to resolve."""
@@ -63,45 +67,49 @@ class Grant:
             return self.line("No longer allowed", mask)
         if self.scope == "variable":
             was = "all variables" if self.path == "*" else self.path
-            permission = f"The permission to {self._what('variables')} in {objects_named('namespace', self.name)}"
-            return mask_credentials(f"{permission} is narrowed from {was} to {self._names(self.exceptions)}", mask)
-        what = self._what(f"{self.scope.replace('_', ' ')}s")
+            permission = (
+                f"The permission to {self._activity_phrase('variables')} in {objects_named('namespace', self.name)}"
+            )
+            return mask_credentials(
+                f"{permission} is narrowed from {was} to {self._join_target_names(self.exceptions)}", mask
+            )
+        what = self._activity_phrase(f"{self.scope.replace('_', ' ')}s")
         was = objects_named(self.scope, self.name)
         now = joined([objects_named(self.scope, target.name) for target in self.exceptions])
         return mask_credentials(f"Access narrowed from {was} to only {now}: {what}", mask)
 
-    def _what(self, objects: str) -> str:
+    def _activity_phrase(self, objects: str) -> str:
         what = joined_phrases(activities(self.scope, self.capabilities, objects))
         level = level_of(self.scope, self.capabilities)
         return f"{level} access ({what})" if level else what
 
-    def _objects(self) -> str:
+    def _objects_phrase(self) -> str:
         pattern = self.path if self.scope == "variable" else self.name
         return objects_named(self.scope, pattern, is_negated=self.is_lost)
 
-    def _where(self) -> str:
+    def _namespace_phrase(self) -> str:
         if self.scope not in ("namespace", "variable"):
             return ""
         return f" in {objects_named('namespace', self.name, is_negated=self.is_lost)}"
 
-    def _except(self) -> str:
+    def _exceptions_phrase(self) -> str:
         if not self.exceptions:
             return ""
         comma = "," if self.scope == "variable" else ""
-        return f"{comma} except {self._names(self.exceptions)}"
+        return f"{comma} except {self._join_target_names(self.exceptions)}"
 
-    def _remark(self) -> str:
+    def _uncertainty_remark(self) -> str:
         if self.is_uncertain:
             return " (according to one rule, not compared with other or earlier rules)"
         if self.is_lost or not self.unchanged:
             return ""
         preposition = "in " if self.scope == "namespace" else ""
-        return f" (instead of only {preposition}{self._names(self.unchanged)})"
+        return f" (instead of only {preposition}{self._join_target_names(self.unchanged)})"
 
-    def _names(self, targets: Sequence[Target]) -> str:
-        return joined(list(dict.fromkeys(map(self._name, targets))))
+    def _join_target_names(self, targets: Sequence[Target]) -> str:
+        return joined(list(dict.fromkeys(map(self._target_name, targets))))
 
-    def _name(self, target: Target) -> str:
+    def _target_name(self, target: Target) -> str:
         if self.scope != "variable":
             return target.name
         if matches(target.name, self.name):

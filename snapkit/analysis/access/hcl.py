@@ -298,82 +298,82 @@ class _Tokens:
             case "string":
                 return _Token(kind, self._string())
             case "heredoc":
-                return _Token(kind, self._heredoc())
+                return _Token(kind, self._read_heredoc())
             case "bad_hex" | "bad_octal":
-                raise self._error(f"{text} does not begin a number")
+                raise self._syntax_error(f"{text} does not begin a number")
             case "bad_zero":
-                raise self._error(f"{text} begins with 0")
+                raise self._syntax_error(f"{text} begins with 0")
             case "comment":
-                raise self._error("unterminated comment")
+                raise self._syntax_error("unterminated comment")
             case "word" if all(character in ".-" or _is_word(character) for character in text):
                 return _Token(kind, text)
             case "word" | "other":
-                raise self._error(f"{text!r:.60} is not allowed here")
+                raise self._syntax_error(f"{text!r:.60} is not allowed here")
         return _Token(kind, text)
 
     def unexpected(self, token: _Token, message: str, error: type[HclError] = HclError) -> HclError:
         """Return the error for the last token."""
         shown = "the end" if token.kind == "end" else repr(token.text)
-        return self._error(f"{message}, not {shown:.60}", error)
+        return self._syntax_error(f"{message}, not {shown:.60}", error)
 
-    def _error(self, message: str, error: type[HclError] = HclError) -> HclError:
+    def _syntax_error(self, message: str, error: type[HclError] = HclError) -> HclError:
         return error(f"line {self._text.count(chr(10), 0, self._start) + 1}: {message}")
 
     def _string(self) -> str:
         """Return the value of a string, after its first quote."""
         parts: list[bytes] = []  # an escape can be a part of a character
-        while (part := self._part()) != '"':
+        while (part := self._read_string_part()) != '"':
             if part in ("\n", "\0"):
-                raise self._error("unterminated string")
+                raise self._syntax_error("unterminated string")
             if part == "${" and not self._is_json:
-                parts.append(self._interpolation().encode())
+                parts.append(self._read_interpolation().encode())
             elif part.startswith("\\"):
-                parts.append(self._unescaped(part))
+                parts.append(self._unescape(part))
             else:
                 parts.append(part.encode())
         return b"".join(parts).decode("utf-8", "replace")
 
-    def _part(self) -> str:
+    def _read_string_part(self) -> str:
         """Return the next part of a string, as it is written."""
         match = _PART.match(self._text, self._at)
         if match is None:
             if self._at == len(self._text):
-                raise self._error("unterminated string")
-            raise self._error(f"{self._text[self._at : self._at + 2]!r} is not a valid escape")
+                raise self._syntax_error("unterminated string")
+            raise self._syntax_error(f"{self._text[self._at : self._at + 2]!r} is not a valid escape")
         self._at = match.end()
         return match[0]
 
-    def _interpolation(self) -> str:
+    def _read_interpolation(self) -> str:
         """Return an interpolation, such as `${f("{}")}`, as it is written. Quotes and braces in it don't end it."""
         parts = ["${"]  # which was already read
         braces = 1
         while braces:
-            parts.append(self._part())
+            parts.append(self._read_string_part())
             braces += {"${": 1, "{": 1, "}": -1}.get(parts[-1], 0)
         return "".join(parts)
 
-    def _unescaped(self, escape: str) -> bytes:
+    def _unescape(self, escape: str) -> bytes:
         if escape[1] in "uU":
             code = int(escape[2:], 16)
             is_surrogate = 0xD800 <= code < 0xE000
             if code > 0x10FFFF or (is_surrogate and self._is_json):
-                raise self._error(f"{escape} is not a valid character")
+                raise self._syntax_error(f"{escape} is not a valid character")
             return ("\N{REPLACEMENT CHARACTER}" if is_surrogate else chr(code)).encode()
         if escape[1].isdecimal() and escape > r"\377":  # all octal escapes have three digits
-            raise self._error(f"{escape} is not a valid byte")
+            raise self._syntax_error(f"{escape} is not a valid byte")
         return escape.encode().decode("unicode_escape").encode("latin-1")
 
-    def _heredoc(self) -> str:
+    def _read_heredoc(self) -> str:
         """Return the text between `<<EOF` and `EOF`. After `<<-EOF`, it is without the indentation of the last line."""
         opening = _HEREDOC.match(self._text, self._start)
         if opening is None or not all(map(_is_word, opening["word"])):
-            raise self._error("'<' does not begin a heredoc")
+            raise self._syntax_error("'<' does not begin a heredoc")
         is_indented = bool(opening["minus"])
         spaces = r"[ \t\v\f\r]+" if is_indented else r"[ \t\v\f\r]*"  # after `<<-`, HCL's scanner requires one
         last_line = re.compile(rf"^(?P<indentation>{spaces}){opening['word']}\r*\n", re.MULTILINE)
         end = last_line.search(self._text, opening.end())
         if end is None:
-            raise self._error("unterminated heredoc")
+            raise self._syntax_error("unterminated heredoc")
         self._at = end.end()
         indentation = end["indentation"]
         text = self._text[opening.end() : end.start()] + indentation  # HCL's parser keeps that of the last line

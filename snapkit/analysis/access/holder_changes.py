@@ -34,14 +34,16 @@ def holder_changes(
         policies = policies_of(old), policies_of(new)
         if policies not in known:
             rows = right_differences(sides, old, new)
-            known[policies] = list(_details(sides, old, new, rows)), bool(rows)
+            known[policies] = list(_detail_lines(sides, old, new, rows)), bool(rows)
         details, has_rows = known[policies]
         holder = new or old
         if holder is None or not (details or has_rows):
             continue
         if subject.kind != "policy":
-            details = [*details, *_causes(subject.kind, sides, old, new)]
-        sentence = _sentence(holder, old is None, new is None, tokens, has_same_rules=_has_same_rules(sides, old, new))
+            details = [*details, *_describe_policy_changes(subject.kind, sides, old, new)]
+        sentence = _change_sentence(
+            holder, old is None, new is None, tokens, has_same_rules=_has_same_rules(sides, old, new)
+        )
         changes.append(HolderChange(sentence, details, has_rows))
     return changes
 
@@ -53,7 +55,9 @@ def _has_same_rules(sides: Sequence[Access], old: Holder | None, new: Holder | N
     return _rules_of(before, old) == _rules_of(after, new)
 
 
-def _sentence(holder: Holder, is_new: bool, is_gone: bool, tokens: Mapping[str, str], *, has_same_rules: bool) -> str:
+def _change_sentence(
+    holder: Holder, is_new: bool, is_gone: bool, tokens: Mapping[str, str], *, has_same_rules: bool
+) -> str:
     kind, id_ = holder.subject
     predicate = "have the same rules, but cover other objects" if has_same_rules else "changed"
     if kind == ANONYMOUS:
@@ -66,7 +70,7 @@ def _sentence(holder: Holder, is_new: bool, is_gone: bool, tokens: Mapping[str, 
     return f"The permissions of {kind} {name} {predicate}."
 
 
-def _details(
+def _detail_lines(
     sides: Sequence[Access], old: Holder | None, new: Holder | None, rows: Sequence[RightChange]
 ) -> Iterator[str]:
     before, after = sides
@@ -118,7 +122,9 @@ def _covered_names(sides: Sequence[Access], rows: Sequence[RightChange], change:
             yield f"A rule covered the {noun} {quoted}, which the cluster no longer has."
 
 
-def _causes(kind: str, sides: Sequence[Access], old: Holder | None, new: Holder | None) -> Iterator[str]:
+def _describe_policy_changes(
+    kind: str, sides: Sequence[Access], old: Holder | None, new: Holder | None
+) -> Iterator[str]:
     """Yield the policies that a subject gained or lost, and those whose rules changed."""
     was, now = (_rules_of(side, holder) for side, holder in zip(sides, (old, new), strict=True))
     holder = "The anonymous token" if kind == ANONYMOUS else f"The {kind}"

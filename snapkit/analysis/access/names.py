@@ -78,7 +78,7 @@ class Names:
 
         In scopes without names, such as `node`, this is only the pattern "".
         """
-        matched = {pattern: _matching(pattern, self.existing(scope)) for pattern in set(patterns)}
+        matched = {pattern: _matching_names(pattern, self.existing(scope)) for pattern in set(patterns)}
         existing = {name for names in matched.values() for name in names}
         return sorted(existing) + sorted(pattern for pattern, names in matched.items() if not names)
 
@@ -104,7 +104,7 @@ class Names:
             yield MISSING if record.get(key[0]) is None else namespace
 
 
-def _matching(pattern: str, names: Sequence[str]) -> list[str]:
+def _matching_names(pattern: str, names: Sequence[str]) -> list[str]:
     """Return those of the sorted names that a pattern matches. Each of thousands of teams can have a policy."""
     head = pattern.partition("*")[0]
     end = bisect_right(names, head, key=lambda name: name[: len(head)])

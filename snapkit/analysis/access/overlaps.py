@@ -84,9 +84,9 @@ def overlap(first: str, second: str) -> list[str]:
     first_name, first_path = split_name(first)
     second_name, second_path = split_name(second)
     if not first_path:
-        return _overlap(first_name, second_name)
-    paths = _overlap(first_path, second_path)
-    return [variable(name, path) for path in paths for name in _overlap(first_name, second_name)]
+        return _overlapping_patterns(first_name, second_name)
+    paths = _overlapping_patterns(first_path, second_path)
+    return [variable(name, path) for path in paths for name in _overlapping_patterns(first_name, second_name)]
 
 
 def widest(patterns: Collection[str], budget: Budget) -> list[str]:
@@ -112,7 +112,7 @@ def _can_overlap(first: str, second: str) -> bool:
     return heads_agree and (first_tail.endswith(second_tail) or second_tail.endswith(first_tail))
 
 
-def _overlap(first: str, second: str) -> list[str]:
+def _overlapping_patterns(first: str, second: str) -> list[str]:
     if not _can_overlap(first, second):
         return []
     for wide, narrow in ((first, second), (second, first)):
@@ -134,11 +134,11 @@ def _patterns_of(segments: Sequence[str]) -> list[str]:
         return ["*".join(segments)]
     patterns = [segments[0]]
     for segment in segments[1:]:
-        patterns = [longer for pattern in patterns for longer in islice(_joins(pattern, segment), _MAX_JOINS)]
+        patterns = [longer for pattern in patterns for longer in islice(_joined_patterns(pattern, segment), _MAX_JOINS)]
     return patterns
 
 
-def _joins(left: str, right: str) -> Iterator[str]:
+def _joined_patterns(left: str, right: str) -> Iterator[str]:
     """Yield two texts with a wildcard between them, and then with the characters that they can share."""
     yield f"{left}*{right}"
     for length in range(1, min(len(left), len(right), _MAX_SHARED) + 1):

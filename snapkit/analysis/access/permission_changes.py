@@ -176,11 +176,11 @@ class _Comparison:
         self._scope = scope
         self._budget = Budget()
         self._old, self._new = _Side(old, self._budget), _Side(new, self._budget)
-        patterns = sorted(self._patterns(), key=lambda each: (len(each.replace("*", "")), each))  # wide ones first
+        patterns = sorted(self._rule_patterns(), key=lambda each: (len(each.replace("*", "")), each))  # wide ones first
         self._areas = {each: _Area(each, self._old.decide(each), self._new.decide(each)) for each in patterns}
         self._index = PatternIndex(patterns, self._budget)
 
-    def _patterns(self) -> set[str]:
+    def _rule_patterns(self) -> set[str]:
         """Return the names of all rules, and the overlaps in which one rule took over from another."""
         patterns = {*self._old.rules, *self._new.rules}
         for ours, theirs in ((self._old, self._new), (self._new, self._old)):
@@ -199,7 +199,9 @@ class _Comparison:
             changed = area.changed(is_lost)
             if not changed:
                 continue
-            capabilities = set(changed - _implied(changed, area.before.listed if is_lost else area.after.listed))
+            capabilities = set(
+                changed - _implied_capabilities(changed, area.before.listed if is_lost else area.after.listed)
+            )
             neighbours = self._index.overlapping(pattern)
             for neighbour in neighbours:
                 for group, spared in described[neighbour]:
@@ -207,11 +209,11 @@ class _Comparison:
                         capabilities -= group
             overriding = [self._areas[each] for each in neighbours if self._areas[each].overrides(area)]
             for (exceptions, unchanged), group in _by_limits(capabilities, overriding, is_lost).items():
-                limits = self._targets(exceptions), self._targets(unchanged)
+                limits = self._widest_targets(exceptions), self._widest_targets(unchanged)
                 yield Grant(self._scope, *split_name(pattern), frozenset(group), *limits, is_lost)
                 described[pattern].append((group, {*exceptions, *unchanged}))
 
-    def _targets(self, patterns: Sequence[str]) -> tuple[Target, ...]:
+    def _widest_targets(self, patterns: Sequence[str]) -> tuple[Target, ...]:
         return tuple(Target(*split_name(pattern)) for pattern in widest(patterns, self._budget))
 
     def denials(self, grants: Sequence[Grant]) -> Iterator[Denial]:
@@ -233,7 +235,7 @@ def _with_equivalents(capabilities: frozenset[str]) -> frozenset[str]:
 
 
 @lru_cache(maxsize=1_000)
-def _implied(changed: frozenset[str], listed: frozenset[str]) -> set[str]:
+def _implied_capabilities(changed: frozenset[str], listed: frozenset[str]) -> set[str]:
     """Return the changed capabilities that go without saying, as `purge-job` does beside `submit-job`."""
     named = changed & listed
     return {each for each in changed - listed if named.intersection(" ".join(EQUIVALENT[each]).split())}

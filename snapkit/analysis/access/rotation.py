@@ -117,7 +117,7 @@ def secrets_to_rotate(
     """
     with ExitStack() as stack:
         snapshot = enter_snapshot(stack, src, identity=identity)
-        return _frame(exposed(snapshot, token, snapshot if rights_from is None else rights_from, now))
+        return _secrets_frame(exposed(snapshot, token, snapshot if rights_from is None else rights_from, now))
 
 
 def all_secrets(snapshots: Iterable[Snapshot]) -> pd.DataFrame:
@@ -125,13 +125,13 @@ def all_secrets(snapshots: Iterable[Snapshot]) -> pd.DataFrame:
     rows: dict[tuple[str, str], Secret] = {}
     seen: set[bytes] = set()
     for snapshot in snapshots:
-        for row in _everything(Access(snapshot, None, strict=False), _BY_MANAGEMENT, seen):
+        for row in _all_secrets(Access(snapshot, None, strict=False), _BY_MANAGEMENT, seen):
             rows.setdefault((row.kind, row.name), row)
     kinds = list(dict.fromkeys(kind for kind, _ in rows))
-    return _frame(sorted(rows.values(), key=lambda row: kinds.index(row.kind)))
+    return _secrets_frame(sorted(rows.values(), key=lambda row: kinds.index(row.kind)))
 
 
-def _frame(secrets: Iterable[Secret]) -> pd.DataFrame:
+def _secrets_frame(secrets: Iterable[Secret]) -> pd.DataFrame:
     return typed_frame(_COLUMNS, [secret[: len(_COLUMNS)] for secret in secrets], main=("Kind", "Name", "What"))
 
 
@@ -141,27 +141,27 @@ def exposed(
     """Return the secrets of a snapshot that a token of `rights_from` can read. For `seen`, see `unseen_jobs()`."""
     access = Access(snapshot, now, strict=False)
     if token is None:
-        return _everything(access, _BY_MANAGEMENT, seen)
+        return _all_secrets(access, _BY_MANAGEMENT, seen)
     token_access = access if rights_from is snapshot else Access(rights_from, None, strict=False)
     holder = token_access.holders.named("token", token)
     if holder.management:
-        return _everything(access, _BY_MANAGEMENT, seen)
+        return _all_secrets(access, _BY_MANAGEMENT, seen)
     acl = token_access.acl(holder.policies)
     if acl.allow_operator("snapshot-save"):
-        return _everything(access, "the token can save a snapshot", seen)
-    return _readable(access, holder, acl, seen)
+        return _all_secrets(access, "the token can save a snapshot", seen)
+    return _readable_secrets(access, holder, acl, seen)
 
 
-def _everything(access: Access, why: str, seen: set[bytes] | None) -> Iterator[Secret]:
+def _all_secrets(access: Access, why: str, seen: set[bytes] | None) -> Iterator[Secret]:
     snapshot = access.snapshot
     for holder in access.holders.all:
         if holder.subject.kind == "token" and holder.validity(access.holders.now) != "expired":
-            yield _token(holder, why)
+            yield _token_secret(holder, why)
     yield from _root_keys(snapshot, why)
     for key in snapshot.records("variables"):
         yield Secret("variable", key_text(key), "all items", why, _HOW["variable"])
     for key, fields in _job_fields(snapshot, seen).items():
-        yield _job(key, fields, why)
+        yield _job_secret(key, fields, why)
     for table, (kind, how) in _CLUSTER_SECRETS.items():
         for record in snapshot.objects(table):
             if names := sorted(set(_masked_fields(record))):
@@ -172,9 +172,9 @@ def _everything(access: Access, why: str, seen: set[bytes] | None) -> Iterator[S
         yield Secret("node", f"{name} ({node.get('ID')})", "SecretID", why, _HOW["node"], label=name)
 
 
-def _readable(access: Access, holder: Holder, acl: Acl, seen: set[bytes] | None) -> Iterator[Secret]:
+def _readable_secrets(access: Access, holder: Holder, acl: Acl, seen: set[bytes] | None) -> Iterator[Secret]:
     """Yield the secrets that a client token can read directly, or through the tasks that it controls."""
-    yield _token(holder, "it leaked")
+    yield _token_secret(holder, "it leaked")
     namespaces = {"default", *(str(name) for (name,) in access.snapshot.records("namespaces"))}
     controlled = {
         name for name in namespaces if any(acl.allow_namespace(name, capability) for capability in _TASK_ACCESS)
@@ -182,7 +182,7 @@ def _readable(access: Access, holder: Holder, acl: Acl, seen: set[bytes] | None)
     workloads = [each for each in access.holders.all if each.subject.kind == "workload"]
     workload_acls = [access.acl(each.policies) for each in workloads if each.subject.id.partition("/")[0] in controlled]
     if any(each.allow_operator("snapshot-save") for each in workload_acls):
-        rows = _everything(access, "the token controls a task that can save a snapshot", seen)
+        rows = _all_secrets(access, "the token controls a task that can save a snapshot", seen)
         yield from (row for row in rows if row.key != (holder.subject.id,))
         return
     for key in access.snapshot.records("variables"):
@@ -195,10 +195,10 @@ def _readable(access: Access, holder: Holder, acl: Acl, seen: set[bytes] | None)
             yield Secret("variable", key_text(key), "all items", why, _ROTATE_VALUE)
     for key, fields in _job_fields(access.snapshot, seen).items():
         if key[0] in controlled or acl.allow_namespace(key[0], "read-job"):
-            yield _job(key, fields, "the token can read the job")
+            yield _job_secret(key, fields, "the token can read the job")
 
 
-def _token(holder: Holder, why: str) -> Secret:
+def _token_secret(holder: Holder, why: str) -> Secret:
     kind = "management" if holder.management else "client"
     accessor = holder.subject.id
     return Secret(
@@ -264,7 +264,7 @@ def _root_key(key_id: str, command: str, why: str) -> Secret:
     )
 
 
-def _job(key: tuple[str, str], fields: set[str], why: str) -> Secret:
+def _job_secret(key: tuple[str, str], fields: set[str], why: str) -> Secret:
     return Secret("job", key_text(key), ", ".join(sorted(fields)), why, _HOW["job"], key, frozenset(fields))
 
 

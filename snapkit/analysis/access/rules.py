@@ -100,11 +100,11 @@ def parse_rules(rules: str, *, skip_leading_slash: bool = False) -> Rules:
         try:
             items = hcl.parse(rules)
         except ValueError as error:
-            raise _error(f"{error!s:.200}") from error
+            raise _rules_error(f"{error!s:.200}") from error
         parsed |= {name: _labelled_blocks(items, block, skip_leading_slash) for name, block in LABELLED.items()}
         parsed |= {block.title(): _unlabelled_block(items, block) for block in UNLABELLED}
         if not any(value is not None for value in parsed.values()):
-            raise _error("The rules have no known block.")
+            raise _rules_error("The rules have no known block.")
     return parsed | {"Raw": rules}
 
 
@@ -118,7 +118,7 @@ def extra_keys(rules: str) -> list[str]:
     return [name for name in names if name not in single and name not in LABELLED.values()]
 
 
-def _error(message: str) -> RulesError:
+def _rules_error(message: str) -> RulesError:
     return RulesError(message, "the rules")
 
 
@@ -127,32 +127,32 @@ def _labelled_blocks(items: Sequence[BodyItem], block: str, skip_leading_slash: 
     parsed = []
     for label, body in _with_labels(items, block):
         if not _VALID_NAMES[block].fullmatch(label):
-            raise _error(f"{label!r:.60} is not a valid name of a {block}.")
-        rule = {"Name": label, **_granted(body, block)}
+            raise _rules_error(f"{label!r:.60} is not a valid name of a {block}.")
+        rule = {"Name": label, **_parse_grant(body, block)}
         if block == "namespace":
-            rule["Variables"] = _variables(body, skip_leading_slash)
+            rule["Variables"] = _parse_variable_paths(body, skip_leading_slash)
         parsed.append(rule)
     return parsed or None
 
 
 def _unlabelled_block(items: Sequence[BodyItem], block: str) -> dict[str, Any] | None:
     """Return a block without a label, such as `node`. If it occurs several times, the parts count together."""
-    if not _named(items, block):
+    if not _items_named(items, block):
         return None
-    body = _contents(items, block)
+    body = _merged_block_items(items, block)
     if block in CAPABILITIES:
-        return _granted(body, block)
-    level = _string(body, "policy")
+        return _parse_grant(body, block)
+    level = _last_string(body, "policy")
     if level not in (DENY, "read", "write", "list" if block == "plugin" else "scale"):
-        raise _error(f"The level {level!r:.60} of {block} does not exist.")
+        raise _rules_error(f"The level {level!r:.60} of {block} does not exist.")
     return {"Policy": level}
 
 
-def _granted(body: Sequence[BodyItem], block: str) -> dict[str, Any]:
+def _parse_grant(body: Sequence[BodyItem], block: str) -> dict[str, Any]:
     """Return the level and the capabilities in a block, including those that they imply."""
-    level, capabilities = _string(body, "policy"), _capabilities(body, block)
+    level, capabilities = _last_string(body, "policy"), _parse_capabilities(body, block)
     if level and level not in LEVELS[block]:
-        raise _error(f"The level {level!r:.60} of {block} does not exist.")
+        raise _rules_error(f"The level {level!r:.60} of {block} does not exist.")
     included = list(LEVELS[block].get(level, ()))
     if capabilities is not None or included:
         capabilities = [*(capabilities or ()), *included]
@@ -161,14 +161,14 @@ def _granted(body: Sequence[BodyItem], block: str) -> dict[str, Any]:
     return {"Policy": level, "Capabilities": capabilities}
 
 
-def _variables(namespace: Sequence[BodyItem], skip_leading_slash: bool) -> dict[str, Any] | None:
+def _parse_variable_paths(namespace: Sequence[BodyItem], skip_leading_slash: bool) -> dict[str, Any] | None:
     """Return the paths in the variables blocks of a namespace, or None if it has no such block."""
-    blocks = _named(namespace, "variables")
+    blocks = _items_named(namespace, "variables")
     if not blocks:
         return None
-    contents = _contents(blocks[:1], "variables")
-    for item in _contents(blocks[1:], "variables"):
-        if _named([item], "path") and len(item.keys) == 1 and isinstance(item.value, Object):
+    contents = _merged_block_items(blocks[:1], "variables")
+    for item in _merged_block_items(blocks[1:], "variables"):
+        if _items_named([item], "path") and len(item.keys) == 1 and isinstance(item.value, Object):
             # Servers reject a path without a label only in the first block. In the others, they take a label from
             # inside: `path { "a" {…} }` is like `path "a" {…}`.
             contents += [BodyItem((*item.keys, *path.keys), path.value) for path in item.value.items]
@@ -176,76 +176,76 @@ def _variables(namespace: Sequence[BodyItem], skip_leading_slash: bool) -> dict[
             contents.append(item)
     paths: list[dict[str, Any]] = []
     for path, body in _with_labels(contents, "path"):
-        capabilities = _capabilities(body, "variable")
+        capabilities = _parse_capabilities(body, "variable")
         if not path or (path.startswith("/") and not skip_leading_slash):
-            raise _error(f"{path!r:.60} is not a valid path of variables.")
+            raise _rules_error(f"{path!r:.60} is not a valid path of variables.")
         if capabilities and DENY in capabilities:
             capabilities = [DENY]
         elif capabilities and "read" in capabilities and "list" not in capabilities:
             capabilities.append("list")
         paths.append({"PathSpec": path, "Capabilities": capabilities})
     if not paths:
-        raise _error("A variables block has no path.")
+        raise _rules_error("A variables block has no path.")
     return {"Paths": [each for each in paths if not each["PathSpec"].startswith("/")]}
 
 
 # -- reading HCL items like hcl's decoder
 
 
-def _named(items: Sequence[BodyItem], name: str) -> list[BodyItem]:
+def _items_named(items: Sequence[BodyItem], name: str) -> list[BodyItem]:
     """Return the items with a name, compared case-insensitively."""
     return [item for item in items if len(item.keys[0]) == len(name) and item.keys[0].casefold() == name]
 
 
-def _contents(items: Sequence[BodyItem], name: str) -> list[BodyItem]:
+def _merged_block_items(items: Sequence[BodyItem], name: str) -> list[BodyItem]:
     """Return the merged contents of all blocks with a name.
 
     A label counts as the name of an item in the block: `path "a" {…}` has the same content as `path { "a" {…} }`.
     """
-    blocks = _named(items, name)
+    blocks = _items_named(items, name)
     contents = [BodyItem(block.keys[1:], block.value) for block in blocks if len(block.keys) > 1]
     for block in blocks:
         if len(block.keys) == 1:
             if not isinstance(block.value, Object):
-                raise _error(f"{name} is not a block.")
+                raise _rules_error(f"{name} is not a block.")
             contents += block.value.items
     return contents
 
 
 def _with_labels(items: Sequence[BodyItem], name: str) -> Iterator[tuple[str, list[BodyItem]]]:
     """Yield the label and the content of each block with a name, such as `path "a" { … }`. Each must have a label."""
-    for block in _named(items, name):
+    for block in _items_named(items, name):
         _, *labels = block.keys
         if not labels:
-            raise _error(f"A {name} block has no label.")
+            raise _rules_error(f"A {name} block has no label.")
         if len(labels) == 2:  # the second label counts as the name of an item in the block
             yield labels[0], [BodyItem((labels[1],), block.value)]
         elif isinstance(block.value, Object):
             yield labels[0], block.value.items
         else:
-            raise _error(f"{labels[0]!r:.60} is not a block.")
+            raise _rules_error(f"{labels[0]!r:.60} is not a block.")
 
 
-def _string(items: Sequence[BodyItem], name: str) -> str:
+def _last_string(items: Sequence[BodyItem], name: str) -> str:
     """Return the last string with a name; an empty one if there is none."""
     text = ""
-    for item in _named(items, name):
+    for item in _items_named(items, name):
         if len(item.keys) > 1 or not isinstance(item.value, str):
-            raise _error(f"{name} is not a string.")
+            raise _rules_error(f"{name} is not a string.")
         text = item.value
     return text
 
 
-def _capabilities(items: Sequence[BodyItem], scope: str) -> list[str] | None:
+def _parse_capabilities(items: Sequence[BodyItem], scope: str) -> list[str] | None:
     """Return the strings of all lists of capabilities; None if there are no such lists."""
-    lists = _named(items, "capabilities")
+    lists = _items_named(items, "capabilities")
     capabilities: list[str] = []
     for item in lists:
         members = item.value.items if isinstance(item.value, Object) else item.value  # `capabilities {}` is empty
         if len(item.keys) > 1 or isinstance(members, str) or not all(isinstance(member, str) for member in members):
-            raise _error("capabilities is not a list of strings.")
+            raise _rules_error("capabilities is not a list of strings.")
         capabilities += map(str, members)
     for capability in capabilities:
         if capability not in (DENY, *CAPABILITIES[scope]):
-            raise _error(f"The capability {capability!r:.60} of {scope} does not exist.")
+            raise _rules_error(f"The capability {capability!r:.60} of {scope} does not exist.")
     return capabilities if lists else None

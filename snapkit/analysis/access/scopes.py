@@ -156,7 +156,7 @@ def _only_scope(capability: str) -> str:
 # -- the permissions in an Acl
 
 
-def _blocks(acl: Acl) -> Iterator[tuple[str, str, str, set[str]]]:
+def _iter_acl_blocks(acl: Acl) -> Iterator[tuple[str, str, str, set[str]]]:
     """Yield the scope, name, path and capabilities of each block of an Acl."""
     for scope, grants in acl.grants.items():
         for rule, capabilities in sorted(grants.by_name.items()):
@@ -165,7 +165,7 @@ def _blocks(acl: Acl) -> Iterator[tuple[str, str, str, set[str]]]:
 
 def summarize_acl(acl: Acl) -> Iterator[str]:
     """Yield a summary of each block of an Acl: `namespace *: write`."""
-    for scope, name, path, capabilities in _blocks(acl):
+    for scope, name, path, capabilities in _iter_acl_blocks(acl):
         block = f"variables {path} of {name}" if scope == "variable" else f"{scope} {name}".strip()
         yield f"{block}: {short(scope, capabilities) or 'nothing'}"
 
@@ -173,11 +173,13 @@ def summarize_acl(acl: Acl) -> Iterator[str]:
 def explain_acl(acl: Acl) -> Iterator[str]:
     """Yield the frozen description of each block of an Acl, for `Action.detail`: `see jobs in all namespaces`."""
     with_variables = {split_name(rule)[0] for rule in acl.grants["variable"].by_name}
-    for scope, name, path, capabilities in _blocks(acl):
+    for scope, name, path, capabilities in _iter_acl_blocks(acl):
         if scope == "namespace" and not capabilities and name in with_variables:
             continue  # the block has only rules for variables
         allowed = capabilities - {DENY}  # with other policies for the same path of variables, `deny` has no effect
-        words = listed(list(dict.fromkeys(explain(scope, part) for part in _levels(scope, allowed)))) or "nothing"
+        words = (
+            listed(list(dict.fromkeys(explain(scope, part) for part in _level_and_extras(scope, allowed)))) or "nothing"
+        )
         if path not in ("", "*"):
             words += f" at {path}"
         owner = "namespace" if scope == "variable" else scope.replace("_", " ")
@@ -200,10 +202,10 @@ def explain(scope: str, capability: str) -> str:
 
 def short(scope: str, capabilities: set[str]) -> str:
     """Return a summary of capabilities. A level, such as `write`, replaces all capabilities that it includes."""
-    return listed(_levels(scope, capabilities))
+    return listed(_level_and_extras(scope, capabilities))
 
 
-def _levels(scope: str, capabilities: set[str]) -> list[str]:
+def _level_and_extras(scope: str, capabilities: set[str]) -> list[str]:
     """Return the highest level that is completely granted, and the capabilities that it does not include."""
     rest, parts = set(capabilities), []
     for level, full in _GROUPS.get(scope, {}).items():

@@ -76,7 +76,7 @@ def variables_read(job: Job, messages: Iterable[str] = ()) -> Iterator[Read]:
                 if kind == "variable":
                     path, _, namespace = name.partition("@")
                     key = namespace.partition(".")[0] or job.Namespace, path
-                    yield Read(group, task.Name, *key, _kind(text, name), text)
+                    yield Read(group, task.Name, *key, _read_kind(text, name), text)
             if not text or _COMPUTED_PATH.search(text):  # without text, the template is in a file
                 yield from (Read(group, task.Name, *key, "required", text) for key in reported)
                 yield from (Read(group, task.Name, *key, "possible", text) for key in own if key not in reported)
@@ -106,7 +106,7 @@ def _secret_blocks(job: Job, group: str, task: Task) -> Iterator[Read]:
             yield Read(group, task.Name, namespace, secret.Path.strip("/"), "required")
 
 
-def _kind(template: str, name: str) -> str:
+def _read_kind(template: str, name: str) -> str:
     functions = set(re.findall(rf'(nomadVar\w*)\s+["`]{re.escape(name)}["`]', template))
     if any(function.startswith("nomadVarList") for function in functions):
         return "prefix"

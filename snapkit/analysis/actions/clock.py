@@ -73,7 +73,7 @@ _CLOCKS: WeakKeyDictionary[Snapshot, tuple[list[ref[Snapshot]], Clock]] = WeakKe
 _MAY_KEEP_AN_OLD_TIME = ("job_versions.SubmitTime", "evals.ModifyTime", "variables.ModifyTime")
 
 
-def _positions(indexes: Indexes) -> Integers:
+def _log_positions(indexes: Indexes) -> Integers:
     """Return positions in the log: 20 for the write of index 10. 21 is right after it, and before that of index 11."""
     return 2 * np.minimum(np.asarray(indexes, np.uint64), _MAX_INDEX).astype(np.int64)
 
@@ -90,7 +90,7 @@ class Clock:
     """
 
     def __init__(self, pairs: Sequence[Pair]) -> None:
-        position = _positions([pair.Index for pair in pairs]) + np.array([pair.After for pair in pairs], bool)
+        position = _log_positions([pair.Index for pair in pairs]) + np.array([pair.After for pair in pairs], bool)
         time = np.array([pair.Time for pair in pairs], np.int64)
         order = np.lexsort((time, position))
         self.pairs = [pairs[offset] for offset in order.tolist()]
@@ -106,7 +106,7 @@ class Clock:
         self.is_used = np.isin(np.arange(len(time)), used)
         # The times of the used pairs serve `last_known()`, and give the deviation of each pair.
         self._used_times = _Times(position[used], time[used], end=np.iinfo(np.int64).max)
-        self._off_by = self._deviation(position, time)
+        self._off_by = self._time_deviation(position, time)
         # `windows()` also needs the tolerance of each pair, and the periods of clock skew.
         tolerance = np.array([self.pairs[offset].Tolerance for offset in used.tolist()], np.int64)
         self._earliest, self._latest = _possible_times(position[used], time[used], tolerance)
@@ -122,7 +122,7 @@ class Clock:
                 return clock
         pairs: dict[Pair, Pair] = {}  # Most pairs are in many snapshots, which then share one tuple.
         for snapshot in snapshots:
-            found = _PAIRS.get(snapshot) or (*_bounds(snapshot), *read_pairs(snapshot, INDEX_TIME_PAIRS))
+            found = _PAIRS.get(snapshot) or (*_bounding_pairs(snapshot), *read_pairs(snapshot, INDEX_TIME_PAIRS))
             _PAIRS[snapshot] = [pairs.setdefault(pair, pair) for pair in found]
         clock = cls(list(pairs))
         if snapshots:
@@ -166,20 +166,20 @@ class Clock:
         Each write happened after an index in `since`, and at the latest at that in `until`. If both are the same, or
         there is no `until`, it is the index of the write.
         """
-        low, high = _positions(since), _positions(since if until is None else until)
+        low, high = _log_positions(since), _log_positions(since if until is None else until)
         low = np.where(low == high, low, low + 1)  # right after the write of an index in `since`
         return self._skew.widen(low, high, self._earliest.up_to(low), self._latest.since(high))
 
     def last_known(self, indexes: Indexes, *, after: bool | Flags = False) -> Integers:
         """Return the last known time up to each index, or with `after` up to the next one."""
-        return self._used_times.up_to(_positions(indexes) + after)
+        return self._used_times.up_to(_log_positions(indexes) + after)
 
     def agrees(self, indexes: Indexes, moments: Integers) -> Flags:
         """Return for each index whether it can have been written at the given time (Unix nanoseconds)."""
-        agree: Flags = np.abs(self._deviation(_positions(indexes), moments)) <= TOLERANCE
+        agree: Flags = np.abs(self._time_deviation(_log_positions(indexes), moments)) <= TOLERANCE
         return agree
 
-    def _deviation(self, position: Integers, time: Integers) -> Integers:
+    def _time_deviation(self, position: Integers, time: Integers) -> Integers:
         """Return how much each time is later (or, if negative, earlier) than the used pairs allow."""
         return time - np.clip(time, self._used_times.up_to(position), self._used_times.since(position))
 
@@ -367,7 +367,7 @@ def _scaling_pairs(snapshot: Snapshot, kind: IndexTimePair) -> Iterator[Pair]:
                 yield Pair(index, time, kind.table, key, kind.time)
 
 
-def _bounds(snapshot: Snapshot) -> Iterator[Pair]:
+def _bounding_pairs(snapshot: Snapshot) -> Iterator[Pair]:
     """Yield the pairs that bound a snapshot's records: the creation of the cluster and the time of the snapshot."""
     for record in snapshot.records("cluster_metadata").values():
         created = time_of(pick(record, {"CreateTime": None}), "CreateTime") or 0

@@ -57,7 +57,7 @@ class Describer:
         if action.action not in DESCRIBED or action.was_overwritten:
             return action
         if action.table == "variables":
-            changes = self._items(action)
+            changes = self._describe_item_changes(action)
         elif rewrites_same_permissions(action):
             action = replace(action, has_same_content=True)
             changes = SAME_CONTENT
@@ -69,7 +69,7 @@ class Describer:
             return action
         return replace(action, detail=f"{action.detail}, {changes}" if action.detail else changes)
 
-    def _items(self, action: Action) -> str:
+    def _describe_item_changes(self, action: Action) -> str:
         """Return which items of a variable changed. Their values are shown only if secrets are revealed."""
         items = self._variables.changes(action)
         if items is None:

@@ -63,7 +63,7 @@ class _Merge:
         if position is None:
             self._add_unmatched(action)
         elif self._index_at(position) == action.index:
-            self.actions[position] = _combined(self._of_log[position], action)
+            self.actions[position] = _merge_actions(self._of_log[position], action)
         elif action.action == Verb.RESTORED:  # Only the snapshots show what it reverted.
             self.actions[position] = replace(self._of_log[position], detail=action.detail, note=action.note)
 
@@ -167,7 +167,7 @@ def _has_effect_of(logged: Action, action: Action) -> bool:
     return logged.action in _REQUESTS.get(action.action, (action.action,))
 
 
-def _combined(logged: Action, shown: Action) -> Action:
+def _merge_actions(logged: Action, shown: Action) -> Action:
     """Return one action for a write that the log has, and that snapshots show."""
     has_author = bool(logged.accessor or logged.sender)
     if shown.action in BY_NOMAD and (not has_author or logged.action in BY_NOMAD):

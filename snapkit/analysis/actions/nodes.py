@@ -59,17 +59,17 @@ def node_actions(period: Period) -> Iterator[Action]:
         if old is None:
             added = Action(Verb.ADDED, "nodes", key, period.indexes, index=index_of(new, "CreateIndex"), after=new)
             yield replace(added, time=_time_of_registration(new))
-        elif change := _change(key, old, new, period.indexes):
+        elif change := _node_change_action(key, old, new, period.indexes):
             last_write = index_of(new)
             yield replace(change, index=last_write, is_upper_bound=True) if last_write > period.since else change
-        events = list(_events(period, key, new, drains))
+        events = list(_event_actions(period, key, new, drains))
         yield from events
         if not period.restored:
             yield from _without_event(period, key, old, new, events)
     for deletion in period.deletions("nodes"):
         removed = Action(Verb.REMOVED, "nodes", deletion.key, (period.since, deletion.latest), before=deletion.record)
         removed = replace(removed, index=deletion.likely_index, is_upper_bound=deletion.record is not None)
-        if deletion.record is not None and _status(deletion.record) == "down":
+        if deletion.record is not None and _node_status(deletion.record) == "down":
             note = "The node was down, so Nomad itself may have removed it."
             removed = replace(removed, detail="perhaps Nomad itself, because it was down", note=note, is_unclear=True)
         yield removed
@@ -94,7 +94,7 @@ def _time_of_registration(node: bytes) -> int | None:
     return None
 
 
-def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Action | None:
+def _node_change_action(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Action | None:
     """Return the change between two versions of a node. None if scheduling uses none of the fields that differ."""
     if not changes_of("nodes", old, new):
         return None
@@ -114,7 +114,7 @@ def _change(key: Key, old: bytes, new: bytes, between: tuple[int, int]) -> Actio
     return replace(change, is_unclear=True, note=note)
 
 
-def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, ActorReference]) -> Iterator[Action]:
+def _event_actions(period: Period, key: Key, node: bytes, drains: Mapping[Any, ActorReference]) -> Iterator[Action]:
     """Yield the actions that the new events of a node record. `drains` has the last drains by node and index."""
     actions: list[Action] = []
     missed: int | None = None  # when the node last missed a heartbeat, if it has not come back since
@@ -140,8 +140,8 @@ def _events(period: Period, key: Key, node: bytes, drains: Mapping[Any, ActorRef
     )
     for action in actions:
         if action.action == Verb.LOST_CONTACT:
-            is_current = action is last and _status(node) in UNRESPONSIVE_NODE
-            yield _with_status(action, _status(node) if is_current else "down or disconnected")
+            is_current = action is last and _node_status(node) in UNRESPONSIVE_NODE
+            yield _with_status(action, _node_status(node) if is_current else "down or disconnected")
         else:
             yield action
 
@@ -170,7 +170,7 @@ def _without_event(
     Nomad keeps ten events. `node drain -disable` leaves none if the drain has already ended.
     """
     was_eligible = old is None or _is_eligible(old)
-    was_reachable = old is None or _status(old) not in UNRESPONSIVE_NODE
+    was_reachable = old is None or _node_status(old) not in UNRESPONSIVE_NODE
     eligibility_since = status_since = period.since
     for event in events:
         if event.action in (Verb.LOST_CONTACT, Verb.REGAINED_CONTACT):
@@ -182,9 +182,9 @@ def _without_event(
             eligibility_since = event.latest_index
     if not was_eligible and _is_eligible(new):
         yield Action(Verb.MADE_ELIGIBLE, "nodes", key, (eligibility_since, period.until), after=new)
-    is_reachable = _status(new) not in UNRESPONSIVE_NODE
+    is_reachable = _node_status(new) not in UNRESPONSIVE_NODE
     if is_reachable != was_reachable:
-        yield replace(_change_of_status(key, _status(new), (status_since, period.until)), after=new)
+        yield replace(_change_of_status(key, _node_status(new), (status_since, period.until)), after=new)
 
 
 def _change_of_status(key: Key, status: str, between: tuple[int, int]) -> Action:
@@ -201,7 +201,7 @@ def _is_eligible(node: bytes) -> bool:
     return pick(node, {"SchedulingEligibility": None}).get(b"SchedulingEligibility") != b"ineligible"
 
 
-def _status(node: bytes) -> str:
+def _node_status(node: bytes) -> str:
     return text_field(pick(node, {"Status": None}).get(b"Status"))
 
 
@@ -230,7 +230,7 @@ def with_registrations(actions: Sequence[Action], log: Log, snapshots: Sequence[
         if write.record is not None or write.action == Verb.DELETED:
             versions[write.key].append(version)
         if write.record is not None:
-            statuses[write.key].append((version, _status(write.record)))
+            statuses[write.key].append((version, _node_status(write.record)))
         elif row.type == "NodeUpdateStatusRequestType":
             statuses[write.key].append((version._replace(record=row.before), str(field_of(write.request, "Status"))))
     for snapshot in snapshots:
@@ -241,7 +241,7 @@ def with_registrations(actions: Sequence[Action], log: Log, snapshots: Sequence[
     in_log: list[Action] = []
     for key, of_node in versions.items():
         of_node.sort(key=lambda version: (version.at, not version.is_entry))
-        in_log += _registrations(key, of_node, log, indexes)
+        in_log += _registration_actions(key, of_node, log, indexes)
     for key, of_status in statuses.items():
         in_log += _changes_of_status(key, of_status, indexes)
     by_node: dict[tuple[Key, Verb], list[int]] = defaultdict(list)
@@ -273,7 +273,7 @@ def _with_record(action: Action, versions: Mapping[Key, Sequence[_Version]], sna
     return replace(action, before=records[-1]) if action.action == Verb.REMOVED else replace(action, after=records[-1])
 
 
-def _registrations(key: Key, versions: Sequence[_Version], log: Log, indexes: Sequence[int]) -> Iterator[Action]:
+def _registration_actions(key: Key, versions: Sequence[_Version], log: Log, indexes: Sequence[int]) -> Iterator[Action]:
     """Yield the differences between the consecutive versions of a node. `indexes` are those of the snapshots."""
     created = {index_of(version.record, "CreateIndex") for version in versions if not version.is_entry}
     for earlier, later in pairwise([_Version(0, None), *versions]):
@@ -284,7 +284,7 @@ def _registrations(key: Key, versions: Sequence[_Version], log: Log, indexes: Se
         if earlier.record is None:
             if is_dated or (later.is_entry and later.at in created):
                 yield Action(Verb.ADDED, "nodes", key, between, index=later.at, time=later.time, after=later.record)
-        elif change := _change(key, earlier.record, later.record, between):
+        elif change := _node_change_action(key, earlier.record, later.record, between):
             if is_dated:
                 yield replace(change, index=later.at, time=later.time)
                 continue

@@ -47,7 +47,7 @@ def action_clause(action: Action, tokens: Mapping[str, str]) -> str:
     if action.action == Verb.REGISTERED and action.version:
         return f"version {action.version} of {name} was registered"
     if action.action == Verb.SCALED and action.group:
-        return _scaling(action, f'group "{action.group}" of {name}')
+        return _scaling_clause(action, f'group "{action.group}" of {name}')
     if action.action == Verb.ROLLED_BACK:
         target = "an older version" if action.same_version is None else f"version {action.same_version}"
         return f"{name} was automatically reverted to {target}"
@@ -72,7 +72,7 @@ def participle(action: Action) -> str:
 def object_name(action: Action, tokens: Mapping[str, str]) -> str:
     """Return the kind and the name of an action's object: `job shop/web`, `token "ci"`."""
     if action.table == "acl_tokens" and action.key:
-        return _token(key_text(action.key), tokens)
+        return _token_phrase(key_text(action.key), tokens)
     if is_unknown_deletion(action):
         return f"an unknown {kind_of(action.table)}"
     return name_of(action, tokens, kind_of(action.table))
@@ -88,7 +88,7 @@ def author_phrase(action: Action, tokens: Mapping[str, str]) -> str:
     if is_by_nomad(action):
         return "by Nomad"
     if action.accessor:
-        return f"with {_token(action.accessor, tokens)}"
+        return f"with {_token_phrase(action.accessor, tokens)}"
     if action.sender:
         return f"by {action.sender}"
     return "author unknown"  # Perhaps there was no token: a node needs none, and neither does a cluster without ACLs.
@@ -100,12 +100,12 @@ def range_of_versions(action: Action) -> str:
     return f"versions {last - action.lost_versions} to {last}"
 
 
-def _token(accessor: str, tokens: Mapping[str, str]) -> str:
+def _token_phrase(accessor: str, tokens: Mapping[str, str]) -> str:
     name = tokens.get(accessor)
     return f'token "{name}"' if name else f"token {accessor[:8]}"
 
 
-def _scaling(action: Action, group: str) -> str:
+def _scaling_clause(action: Action, group: str) -> str:
     if action.counts is not None:
         return f"{group} was scaled from {action.counts[0]} to {action.counts[1]}"
     if action.requested_count is not None:

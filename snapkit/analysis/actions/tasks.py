@@ -42,9 +42,9 @@ def task_actions(period: Period) -> Iterator[Action]:
         if last_write <= period.since or not period.series.selection.has("allocs", key):
             continue
         earlier = period.state_before("allocs").get(key)
-        known = {} if earlier is None else _requests(bytes(earlier))
+        known = {} if earlier is None else _tasks_by_request(bytes(earlier))
         names = pack(pick(alloc, _NAMES))
-        for request, tasks in _requests(alloc).items():
+        for request, tasks in _tasks_by_request(alloc).items():
             if request in known:
                 continue
             parts = [f"ID {key[0]!s:.8}", *(f"task {task}" for task in sorted(tasks)), request.signal]
@@ -53,7 +53,7 @@ def task_actions(period: Period) -> Iterator[Action]:
             yield Action(request.verb, "allocs", key, between, time=request.time, after=names, message=message)
 
 
-def _requests(alloc: bytes) -> dict[_Request, list[str]]:
+def _tasks_by_request(alloc: bytes) -> dict[_Request, list[str]]:
     """Return the requests that the events of an allocation show, each with the names of its tasks."""
     tasks_by_request = defaultdict(list)
     states = dict(entries(pick(alloc, {"TaskStates": None}), b"TaskStates"))

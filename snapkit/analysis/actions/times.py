@@ -42,7 +42,7 @@ class ActionTimes:
 
 def time_text(first: int | None, last: int | None) -> str:
     """Format a time or a time range, given in Unix nanoseconds: `2026-12-24 09:00:00 to 10:00:00`."""
-    earliest, latest = _formatted(first, last)
+    earliest, latest = _format_time_pair(first, last)
     if earliest == latest:
         return earliest or "unknown"
     if not latest:
@@ -54,7 +54,7 @@ def time_text(first: int | None, last: int | None) -> str:
 
 def time_phrase(first: int | None, last: int | None) -> str:
     """Like `time_text()`, for the beginning of a line: `Between 2026-12-24 09:00:00 and 10:00:00`."""
-    earliest, latest = _formatted(first, last)
+    earliest, latest = _format_time_pair(first, last)
     if not earliest and not latest:
         return "Time unknown"
     if earliest and latest and earliest != latest:
@@ -62,7 +62,7 @@ def time_phrase(first: int | None, last: int | None) -> str:
     return time_text(first, last).capitalize()
 
 
-def _formatted(first: int | None, last: int | None) -> tuple[str, str]:
+def _format_time_pair(first: int | None, last: int | None) -> tuple[str, str]:
     if last is not None and last != first:
         last += SECOND - 1  # round up, because the action may have happened within this second
     seconds = (None if time is None else datetime.fromtimestamp(time // SECOND, UTC) for time in (first, last))

@@ -27,7 +27,7 @@ def blocking_claim(cluster: ClusterState, alloc: Alloc) -> Fault | None:
         volume = cluster.csi_volumes.get((alloc.Namespace, name), CsiVolume())
         writers = volume.WriteAllocs or {}
         if volume.has_single_writer and writers and alloc.ID not in writers:
-            return _claim(cluster, name, min(writers))
+            return _claim_fault(cluster, name, min(writers))
     return None
 
 
@@ -38,7 +38,7 @@ def _volume_id(request: VolumeRequest, alloc: Alloc) -> str:
     return f"{request.Source}[{alloc.Name.rpartition('[')[2]}"
 
 
-def _claim(cluster: ClusterState, volume: str, holder_id: str) -> Fault:
+def _claim_fault(cluster: ClusterState, volume: str, holder_id: str) -> Fault:
     holder = cluster.allocs_by_id.get(holder_id)
     name = f"allocation {holder_id[:8]}"
     if holder is None:

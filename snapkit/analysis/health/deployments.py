@@ -94,7 +94,7 @@ def _never_healthy(deployment: Deployment, new: Sequence[Alloc], *, all_work: bo
     healthy_count = sum(alloc.was_healthy for alloc in new)
     outcome = "the deployment failed" if has_failed else "healthy_deadline has passed"
     why = reason(f"{healthy_count:,} of {len(new):,} became healthy", outcome)
-    fault = _unhealthy(unhealthy[0])
+    fault = _unhealthy_fault(unhealthy[0])
     share = f"{healthy_count:,} of {counted(len(new), 'new allocation')} became healthy, and {outcome}."
     sentences = (share, fault.detail) if fault.detail else (share,)
     return JobHealth("degraded", why, faults=(fault,), missing=len(unhealthy) / len(new), sentences=sentences)
@@ -105,11 +105,11 @@ def _active_health(
 ) -> JobHealth:
     """Return the health of a job whose deployment is under way, and has no failed allocation."""
     fault = Fault(Kind.OTHER, progress, deployment=deployment.ID)
-    if stuck := _stuck(cluster, deployment):
+    if stuck := _describe_missed_deadline(cluster, deployment):
         return JobHealth("degraded", stuck, faults=(fault._replace(summary=stuck),))
     if deployment.Status == "paused":
         return JobHealth("deploying", progress, faults=(fault,))
-    canaries = _unpromoted(deployment)
+    canaries = _unpromoted_groups(deployment)
     if not canaries or not _are_healthy(canaries) or all(group.AutoPromote for group in canaries):
         return JobHealth("deploying", progress, works=None)
     detail = f"Version {job.Version} runs only as a canary until its deployment is promoted."
@@ -167,7 +167,7 @@ def _fault_of_new_version(cluster: ClusterState, job: Job, allocs: Sequence[Allo
         if _is_broken(slot):
             return f"{version} fails: {slot.why}", slot.faults[0]
     if unhealthy := [alloc for alloc in live if alloc.was_unhealthy]:
-        return f"{version} did not become healthy", _unhealthy(unhealthy[0])
+        return f"{version} did not become healthy", _unhealthy_fault(unhealthy[0])
     evals = cluster.evals_of.get(job.key, ())
     if not evals or not evals[0].failed:
         return None
@@ -186,7 +186,7 @@ def _failed_deployment(deployment: Deployment) -> tuple[str, Fault] | None:
     return why, Fault(Kind.NEVER_RAN, why)
 
 
-def _unhealthy(alloc: Alloc) -> Fault:
+def _unhealthy_fault(alloc: Alloc) -> Fault:
     """Return the fault of an allocation that runs, but did not become healthy in time."""
     tasks, hooks = alloc.tasks, alloc.hooks
     events = {}
@@ -209,13 +209,13 @@ def _unhealthy(alloc: Alloc) -> Fault:
         )
     elif was_late:
         predicate = "started only after its healthy_deadline."
-    elif not task.Restarts and (checks := _checks(alloc)):
+    elif not task.Restarts and (checks := _describe_health_checks(alloc)):
         predicate = f"runs, but its health checks did not pass by healthy_deadline: {listed(checks, 4)}."
     predicate += f" Nomad reports: {quoted(event.DisplayMessage)}."
     return located(fault._replace(predicate=predicate, task=name), alloc)
 
 
-def _checks(alloc: Alloc) -> list[str]:
+def _describe_health_checks(alloc: Alloc) -> list[str]:
     """Return the health checks of an allocation, such as `http check of the service web`."""
     checks = []
     for service in alloc.group.all_services:
@@ -223,7 +223,7 @@ def _checks(alloc: Alloc) -> list[str]:
     return checks
 
 
-def _stuck(cluster: ClusterState, deployment: Deployment) -> str:
+def _describe_missed_deadline(cluster: ClusterState, deployment: Deployment) -> str:
     """Describe a missed progress deadline. Return "" if there is none, or the deployment waits for an operator."""
     # The DesiredTotal of a system job can be 0.
     groups = [group for group in deployment.groups if group.HealthyAllocs < max(group.DesiredTotal, 1)]
@@ -240,15 +240,15 @@ def _next_step(deployment: Deployment, new: Sequence[Alloc], has_old: bool) -> s
     version = f"version {deployment.JobVersion}"
     if deployment.Status == "paused":
         return reason(f"{version} paused at {deployment.progress}", "resume it to continue")
-    if canaries := _unpromoted(deployment):
-        return _canaries(version, canaries)
+    if canaries := _unpromoted_groups(deployment):
+        return _describe_canaries(version, canaries)
     running = sum(alloc.ClientStatus == "running" for alloc in new)
     if has_old and running < deployment.total:
         return f"{version} is deploying: {running:,} of {deployment.total:,} replaced"
     return f"{version} is deploying: {deployment.progress}"
 
 
-def _unpromoted(deployment: Deployment) -> list[Rollout]:
+def _unpromoted_groups(deployment: Deployment) -> list[Rollout]:
     return [group for group in deployment.groups if group.DesiredCanaries and not group.Promoted]
 
 
@@ -256,7 +256,7 @@ def _are_healthy(canaries: Sequence[Rollout]) -> bool:
     return all(group.HealthyAllocs >= group.DesiredCanaries for group in canaries)
 
 
-def _canaries(version: str, groups: Sequence[Rollout]) -> str:
+def _describe_canaries(version: str, groups: Sequence[Rollout]) -> str:
     count = sum(group.DesiredCanaries for group in groups)
     subject, them = f"{count:,} canary allocations of {version} are", "them"
     if count == 1:

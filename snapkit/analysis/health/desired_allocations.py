@@ -99,17 +99,17 @@ def slots(cluster: ClusterState, job: Job, group: JobGroup, allocs: Sequence[All
     if job.is_system:
         result += _missing_on_nodes(cluster, job, group, group_allocs, result)
     elif len(result) < group.Count:
-        result += _missing(cluster, job, group, group_allocs, group.Count - len(result))
+        result += _missing_slots(cluster, job, group, group_allocs, group.Count - len(result))
     else:
         result = result[: group.Count]  # the best ones. There can be more while Nomad replaces some
     return [slot._replace(group=group.Name) for slot in result]
 
 
-def _missing(cluster: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
+def _missing_slots(cluster: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc], count: int) -> list[Slot]:
     """Return a slot for each missing allocation of a task group, whether it failed or was never placed."""
     evals = _since_last_start(cluster, job, allocs)
     unplaced = cluster.placement.fault(job, group, evals)
-    broken = [_broken_slot(cluster, job, alloc, unplaced) for alloc in _broken(job, allocs)[:count]]
+    broken = [_broken_slot(cluster, job, alloc, unplaced) for alloc in _unreplaced_allocs(job, allocs)[:count]]
     return broken + [_unplaced_slot(cluster, job, group, evals, unplaced)] * (count - len(broken))
 
 
@@ -122,7 +122,7 @@ def _missing_on_nodes(
     """
     evals = _since_last_start(cluster, job, allocs)
     served = {slot.alloc.NodeID for slot in existing if slot.alloc is not None}
-    ended = [alloc for alloc in _broken(job, allocs) if alloc.NodeID not in served]
+    ended = [alloc for alloc in _unreplaced_allocs(job, allocs) if alloc.NodeID not in served]
     if existing:
         ended = [alloc for alloc in ended if not _is_retired(cluster.nodes.get(alloc.NodeID))]
     count = _count_queued(group, evals)
@@ -211,7 +211,7 @@ def current_deployment(cluster: ClusterState, job: Job) -> Deployment | None:
 # -- allocations that should run
 
 
-def _slot(state: str, alloc: Alloc, kind: Kind, why: str) -> Slot:
+def _make_slot(state: str, alloc: Alloc, kind: Kind, why: str) -> Slot:
     """Return the slot of an allocation whose reason says all that is known."""
     return Slot(state, why, alloc, faults=(located(Fault(kind, why), alloc),))
 
@@ -221,15 +221,15 @@ def live_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
     node = cluster.nodes.get(alloc.NodeID)
     if node is None:
         if cluster.snapshot._lacks_records:
-            return _slot("unknown", alloc, Kind.NODE_LOST, "the allocation's node is not among the intact records")
-        return _slot("failed", alloc, Kind.NODE_LOST, "the allocation's node no longer exists")
+            return _make_slot("unknown", alloc, Kind.NODE_LOST, "the allocation's node is not among the intact records")
+        return _make_slot("failed", alloc, Kind.NODE_LOST, "the allocation's node no longer exists")
     if node.Status == "disconnected" or alloc.ClientStatus == "unknown":
         contact = f"{node.Name} reconnected, but has not reported on the allocation yet"
         if node.is_unresponsive:
             contact = cluster.describe_outage(node)
-        return _slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "the allocation may still run"))
+        return _make_slot("unknown", alloc, Kind.NODE_LOST, reason(contact, "the allocation may still run"))
     if node.is_terminal:
-        return _slot("failed", alloc, Kind.NODE_LOST, cluster.describe_outage(node))
+        return _make_slot("failed", alloc, Kind.NODE_LOST, cluster.describe_outage(node))
     is_running = alloc.ClientStatus == "running"
     if is_running and alloc.ModifyTime < cluster.now - RECENT and alloc.has_only_running_tasks:
         return Slot("running", alloc=alloc)
@@ -274,7 +274,9 @@ def _retry_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun
     predecessors = cluster.failed_predecessors(alloc)
     if not predecessors:
         if is_starting and alloc.PreviousAllocation not in cluster.allocs_by_id and alloc.reschedules:
-            return _slot("recovering", alloc, Kind.COLLECTED, "an allocation failed, and its replacement is starting")
+            return _make_slot(
+                "recovering", alloc, Kind.COLLECTED, "an allocation failed, and its replacement is starting"
+            )
         return None
     if predecessors[0].version != alloc.version:  # the new version may be the fix
         return None
@@ -286,7 +288,7 @@ def _retry_slot(cluster: ClusterState, alloc: Alloc, tasks: Mapping[str, TaskRun
         if not may_crash_again(task, earlier, sum(map(failure_count, predecessors)), cluster.now):
             return None
     progress = "is starting" if is_starting else "just started"
-    slot = _failure_slot("recovering", alloc, fault, _attempts(predecessors))
+    slot = _failure_slot("recovering", alloc, fault, _count_repeated_failures(predecessors))
     return _with_fact(slot, f"its replacement {progress}", f"A replacement allocation {progress}.")
 
 
@@ -315,13 +317,13 @@ def _completed_slot(cluster: ClusterState, alloc: Alloc) -> Slot:
         return Slot("finished", alloc=alloc)
     cause = stopped_by(cluster, alloc)
     stop = f"a {cause} stopped an allocation" if cause else "an allocation was stopped"
-    return _slot("failed", alloc, Kind.STOPPED, reason(f"{stop} before it finished", NO_RESCHEDULE))
+    return _make_slot("failed", alloc, Kind.STOPPED, reason(f"{stop} before it finished", NO_RESCHEDULE))
 
 
 # -- failed, lost and preempted allocations
 
 
-def _broken(job: Job, allocs: Iterable[Alloc]) -> list[Alloc]:
+def _unreplaced_allocs(job: Job, allocs: Iterable[Alloc]) -> list[Alloc]:
     """Return the failed, lost and preempted allocations that have no replacement, newest first."""
     # A batch job ignores allocations of older versions. For a service, they count until they are replaced.
     oldest = job.version if job.is_batch else (job.CreateIndex, 0)
@@ -362,14 +364,14 @@ def _broken_slot(
                 unplaced_reason = "no other node meets the job's requirements"
                 unplaced = unplaced._replace(summary=unplaced_reason)
         slot = Slot("failed", fault.summary, alloc)
-        slot = _rescheduled(cluster, alloc, slot) or _with_fact(slot, unplaced_reason)
+        slot = _with_reschedule_time(cluster, alloc, slot) or _with_fact(slot, unplaced_reason)
     return slot._replace(faults=tuple(filter(None, (located(fault, alloc), unplaced))))
 
 
 def _failed_slot(cluster: ClusterState, job: Job, alloc: Alloc, unplaced: Fault | None, node_name: str) -> Slot:
     """Return the slot of an allocation that failed on its node."""
     fault = failure_of(alloc)
-    slot = _failure_slot("failed", alloc, fault, _attempts([alloc, *cluster.failed_predecessors(alloc)]))
+    slot = _failure_slot("failed", alloc, fault, _count_repeated_failures([alloc, *cluster.failed_predecessors(alloc)]))
     if node_name:
         remarks = *slot.remarks, f"The failed allocation is on node {node_name}."
         slot = slot._replace(why=f"{slot.why} on {node_name}", remarks=remarks)
@@ -385,8 +387,8 @@ def _failed_slot(cluster: ClusterState, job: Job, alloc: Alloc, unplaced: Fault 
         return _with_fact(slot, NO_RESCHEDULE, "The deployment has failed, so Nomad does not retry.")
     if unplaced is not None and (is_blocked or alloc.reschedule_failed):
         slot = slot._replace(faults=(fault, unplaced))
-        return _rescheduled(cluster, alloc, slot) or _with_fact(slot, unplaced.summary)
-    if rescheduled := _rescheduled(cluster, alloc, slot):
+        return _with_reschedule_time(cluster, alloc, slot) or _with_fact(slot, unplaced.summary)
+    if rescheduled := _with_reschedule_time(cluster, alloc, slot):
         return rescheduled
     if alloc.reschedule_failed:
         return slot
@@ -406,7 +408,7 @@ def _with_fact(slot: Slot, phrase: str, *sentences: str) -> Slot:
     return slot._replace(why=reason(slot.why, phrase), remarks=(*slot.remarks, *sentences))
 
 
-def _rescheduled(cluster: ClusterState, alloc: Alloc, slot: Slot) -> Slot | None:
+def _with_reschedule_time(cluster: ClusterState, alloc: Alloc, slot: Slot) -> Slot | None:
     """Return a slot with the time at which Nomad will reschedule its allocation. None if that is not planned."""
     follow_up = cluster.evals.get(alloc.FollowupEvalID)
     if follow_up is None or follow_up.Status != "pending":
@@ -418,7 +420,7 @@ def _rescheduled(cluster: ClusterState, alloc: Alloc, slot: Slot) -> Slot | None
     return _with_fact(recovering, f"next reschedule{when}" if when else "a reschedule is planned", plan)
 
 
-def _attempts(failed: Sequence[Alloc]) -> int:
+def _count_repeated_failures(failed: Sequence[Alloc]) -> int:
     """Return how often in a row some allocations, the newest first, failed in the same way."""
     newest = failure(failed[0].tasks)
     same = takewhile(lambda alloc: failure(alloc.tasks) == newest, failed)

@@ -92,11 +92,11 @@ def last_failure(task: TaskRun) -> Fault | None:
 
 def _fault_of(event: TaskEvent) -> Fault:
     if event.Type == "Terminated":
-        return _exit(event)
+        return _exit_fault(event)
     if event.Type == "Restart Signaled":
         return _failed_check(event)
     message = next((text for name in ERRORS if (text := getattr(event, name))), "")
-    kind, step = _step(event, message)
+    kind, step = _failed_step(event, message)
     # The last lines of this message are the two checksums, and the Go type of the hash.
     cause = _WRONG_CHECKSUM if _WRONG_CHECKSUM in message.lower() else root_cause(message)
     summary = ": ".join(filter(None, (step, cause))) or event.Type.lower()
@@ -105,7 +105,7 @@ def _fault_of(event: TaskEvent) -> Fault:
     return Fault(kind, summary, predicate=predicate, lacked_servers=lacked_servers)
 
 
-def _step(event: TaskEvent, message: str) -> tuple[Kind, str]:
+def _failed_step(event: TaskEvent, message: str) -> tuple[Kind, str]:
     """Return the kind of an error, and the step that failed, unless the error's cause speaks for itself."""
     heading, separator, _ = message.partition(": ")
     if event.Type == "Failed Artifact Download":
@@ -136,7 +136,7 @@ def _failed_check(event: TaskEvent) -> Fault:
     return Fault(Kind.CHECK_FAILED, summary, predicate=predicate, started=True)
 
 
-def _exit(event: TaskEvent) -> Fault:
+def _exit_fault(event: TaskEvent) -> Fault:
     details = event.Details or {}
     code = str(event.ExitCode or details.get("exit_code") or 0)
     signal = str(event.Signal or details.get("signal") or 0)

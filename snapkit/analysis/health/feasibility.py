@@ -57,16 +57,16 @@ class Feasibility:
                 yield Need(Check.CONSTRAINT, constraint.attribute, text)
         host_volumes = self._cluster.placement.host_volumes.get(job.Namespace, {})
         for name in lacking(self.group, node, host_volumes):
-            yield _equipment(name)
+            yield _equipment_need(name)
         for request in self.group.volumes:
             if request.Type != "csi":
                 continue
             volume = self._cluster.csi_volumes.get((job.Namespace, request.first_source))
             if volume is None:
-                yield _equipment(f"CSI volume {request.Source}")
+                yield _equipment_need(f"CSI volume {request.Source}")
             elif with_csi_plugins and not node.has_healthy_plugin(volume.PluginID):
-                yield _equipment(f"CSI plugin {volume.PluginID}")
+                yield _equipment_need(f"CSI plugin {volume.PluginID}")
 
 
-def _equipment(name: str) -> Need:
+def _equipment_need(name: str) -> Need:
     return Need(Check.EQUIPMENT, name, with_article(name))

@@ -41,7 +41,7 @@ def judge(cluster: ClusterState, job: Job) -> JobHealth:
     if job.Stop or not groups:
         return _turned_off(cluster, job, allocs)
     job_slots = [slot for group in groups for slot in slots(cluster, job, group, allocs)]
-    health = rollout_health(cluster, job, allocs, job_slots) or _summary(job, job_slots)
+    health = rollout_health(cluster, job, allocs, job_slots) or _health_from_slots(job, job_slots)
     if health.works:
         health = (
             unscheduled_version(cluster, job, allocs)
@@ -53,15 +53,15 @@ def judge(cluster: ClusterState, job: Job) -> JobHealth:
         )
     if health.state in NOT_FINE:
         health = _with_extent(health, job, job_slots)
-    return _masked(cluster, _with_notes(cluster, health, job, job_slots), job)
+    return _mask_health(cluster, _with_notes(cluster, health, job, job_slots), job)
 
 
 def deleted_job_health(cluster: ClusterState, running: Sequence[Alloc]) -> JobHealth:
     """Return the health of a job that was purged while these allocations run."""
     if cluster.snapshot._lacks_records:
         why = f"the job is not among the intact records, but {_still_run(running)}"
-        return JobHealth("unknown", why, _proof(running), works=None)
-    return JobHealth("stopped", f"the job no longer exists, but {_still_run(running)}", _proof(running))
+        return JobHealth("unknown", why, _evidence_paths(running), works=None)
+    return JobHealth("stopped", f"the job no longer exists, but {_still_run(running)}", _evidence_paths(running))
 
 
 def _turned_off(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> JobHealth:
@@ -69,7 +69,7 @@ def _turned_off(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -> Job
     state, why = ("stopped", "it was stopped") if job.Stop else ("scaled down", "the count is 0")
     live = [alloc for alloc in allocs if alloc.ClientStatus == "running"]
     fault = Fault(Kind.STOPPED, why, job=job.ID)
-    health = JobHealth(state, reason(why, _still_run(live)), (job.path, *_proof(live)), faults=(fault,))
+    health = JobHealth(state, reason(why, _still_run(live)), (job.path, *_evidence_paths(live)), faults=(fault,))
     if not job.Stop:
         return health
     evals = cluster.evals_of.get(job.key, ())
@@ -91,7 +91,7 @@ def _with_notes(cluster: ClusterState, health: JobHealth, job: Job, job_slots: S
     return health._replace(why=why, notes=notes, sentences=health.description)  # a note has its own sentences
 
 
-def _masked(cluster: ClusterState, health: JobHealth, job: Job) -> JobHealth:
+def _mask_health(cluster: ClusterState, health: JobHealth, job: Job) -> JobHealth:
     """Mask the credentials in the texts of a job's health, and add the job's ID to its faults."""
     mask = cluster.masked
 
@@ -116,12 +116,12 @@ def _with_extent(health: JobHealth, job: Job, job_slots: Sequence[Slot]) -> JobH
     )
 
 
-def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
+def _health_from_slots(job: Job, slots: Sequence[Slot]) -> JobHealth:
     """Return the state of a job from its allocations."""
     working = [slot for slot in slots if slot.works]
     if len(working) == len(slots):
         is_finished = job.is_batch and all(slot.state == "finished" for slot in slots)
-        return JobHealth("finished" if is_finished else "healthy", _counted(job, slots), works=True)
+        return JobHealth("finished" if is_finished else "healthy", _describe_healthy_count(job, slots), works=True)
     worst = min(slots, key=lambda slot: slot.rank)
     state, why, lead = worst.state, worst.why, ""
     sentences = list(worst.description)
@@ -134,16 +134,16 @@ def _summary(job: Job, slots: Sequence[Slot]) -> JobHealth:
     elif working or state == "degraded":
         state = "degraded"
         if len(slots) > 1:
-            lead = _counted(job, slots)
+            lead = _describe_healthy_count(job, slots)
             verb = "works" if len(working) == 1 else "work"
             sentences.insert(0, f"{len(working):,} of {len(slots):,} allocations {verb}.")
     works = {"healthy": True, "deploying": None, "unknown": None}.get(state, False)
     return JobHealth(
-        state, reason(lead, why), worst.proof, works=works, faults=_faults(slots), sentences=tuple(sentences)
+        state, reason(lead, why), worst.proof, works=works, faults=_distinct_faults(slots), sentences=tuple(sentences)
     )
 
 
-def _faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:
+def _distinct_faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:
     """Return the different faults of some slots, the worst first."""
     faults: dict[tuple[str, str], Fault] = {}
     for slot in sorted(slots, key=lambda slot: slot.rank):
@@ -152,7 +152,7 @@ def _faults(slots: Sequence[Slot]) -> tuple[Fault, ...]:
     return tuple(faults.values())[:MAX_FAULTS]
 
 
-def _counted(job: Job, slots: Sequence[Slot]) -> str:
+def _describe_healthy_count(job: Job, slots: Sequence[Slot]) -> str:
     """Summarize the healthy allocations of a job: `3 of 4 running`, `runs on 3 nodes`, or `2 of 2 finished`."""
     count = sum(slot.works for slot in slots)
     finished = sum(slot.state == "finished" for slot in slots)
@@ -173,5 +173,5 @@ def _still_run(allocs: Sequence[Alloc]) -> str:
     return f"{len(allocs):,} allocations still run" if allocs else ""
 
 
-def _proof(allocs: Iterable[Alloc]) -> tuple[str, ...]:
+def _evidence_paths(allocs: Iterable[Alloc]) -> tuple[str, ...]:
     return tuple(f"allocs/{alloc.ID}" for alloc in allocs)

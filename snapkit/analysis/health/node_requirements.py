@@ -27,10 +27,10 @@ def lacking(group: JobGroup, node: Node, volumes: Mapping[str, HostVolume] | Non
     resources = node.resources
     tasks = group.tasks
     missing = [text for request in group.volumes for text in _host_volume(request, node, volumes)]
-    missing += [text for network in group.networks[:1] for text in _network(network, node, resources)]
+    missing += [text for network in group.networks[:1] for text in _missing_network_parts(network, node, resources)]
     for task in tasks:
         missing += [f"device {each.Name}" for each in task.resources.Devices or () if not resources.count(each.Name)]
-        missing += _plugins(task, node)
+        missing += _missing_plugins(task, node)
     return missing
 
 
@@ -64,7 +64,7 @@ def why_unusable(volume: HostVolume | None, request: VolumeRequest) -> str:
     return f"not as {wanted.AccessMode} ({wanted.AttachmentMode})"
 
 
-def _network(network: Network, node: Node, resources: NodeResources) -> Iterator[str]:
+def _missing_network_parts(network: Network, node: Node, resources: NodeResources) -> Iterator[str]:
     modes = {each.Mode for each in resources.Networks or ()}
     if network.Mode not in ("", "host", "none", *modes):
         yield f"network mode {network.Mode}"
@@ -74,7 +74,7 @@ def _network(network: Network, node: Node, resources: NodeResources) -> Iterator
             yield f"{HOST_NETWORK} {port.HostNetwork}"
 
 
-def _plugins(task: Task, node: Node) -> Iterator[str]:
+def _missing_plugins(task: Task, node: Node) -> Iterator[str]:
     driver = node.drivers.get(task.Driver)
     if driver is not None and not driver.Healthy:
         yield f"{HEALTHY_DRIVER} {task.Driver}"

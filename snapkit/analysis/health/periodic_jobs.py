@@ -80,7 +80,7 @@ def _periodic_health(cluster: ClusterState, job: Job, children: Sequence[tuple[J
     if not schedule.Enabled:
         why = "the schedule is disabled"
         return JobHealth("stopped", why, faults=(Fault(Kind.STOPPED, why, job=job.ID),))
-    upcoming = f"schedule: {' and '.join(_specs(schedule))}"
+    upcoming = f"schedule: {' and '.join(_cron_specs(schedule))}"
     if due := next_run(schedule, now):
         upcoming = f"next run at {clock_time(due, now)}"
     if not runs:
@@ -176,15 +176,15 @@ def _parameterized_health(cluster: ClusterState, job: Job, children: Sequence[tu
 
 def next_run(schedule: Periodic, now: int) -> int:
     """Return the next launch time after `now`, both in Unix nanoseconds, or 0 if it can't be calculated."""
-    runs = [_next(spec, schedule.TimeZone, now) for spec in _specs(schedule)]
+    runs = [_next_launch_time(spec, schedule.TimeZone, now) for spec in _cron_specs(schedule)]
     return min(runs) if all(runs) else 0
 
 
-def _specs(schedule: Periodic) -> list[str]:
+def _cron_specs(schedule: Periodic) -> list[str]:
     return schedule.Specs or [schedule.Spec]
 
 
-def _next(spec: str, zone: str, now: int) -> int:
+def _next_launch_time(spec: str, zone: str, now: int) -> int:
     fields = NAMED_SCHEDULES.get(spec, spec).split()
     if len(fields) > 5:
         year = fields.pop()

@@ -42,11 +42,11 @@ class Resources:
         """Return what one allocation of a task group takes. On a node, reserved cores also take their share of CPU."""
         tasks = group.tasks
         ask = Counter({ALLOCATIONS: 1, DISK: group.disk.SizeMB})
-        ask[MEMORY] = self._peak((task.Lifecycle, task.resources.MemoryMB) for task in tasks)
-        ask[CPU] = self._peak((task.Lifecycle, task.resources.CPU) for task in tasks if not task.resources.Cores)
+        ask[MEMORY] = self._peak_amount((task.Lifecycle, task.resources.MemoryMB) for task in tasks)
+        ask[CPU] = self._peak_amount((task.Lifecycle, task.resources.CPU) for task in tasks if not task.resources.Cores)
         ask[CORES] = sum(task.resources.Cores for task in tasks)
-        if node is not None and ask[CORES] and (cores := _cores(node)):
-            ask[CPU] += ask[CORES] * _number(node.NodeResources, *_PATHS[CPU]) // len(cores)
+        if node is not None and ask[CORES] and (cores := _reservable_cores(node)):
+            ask[CPU] += ask[CORES] * _int_field(node.NodeResources, *_PATHS[CPU]) // len(cores)
         for task in tasks:
             for device in task.resources.Devices or ():
                 ask[f"{DEVICE} {device.Name}"] += device.Count
@@ -61,7 +61,7 @@ class Resources:
         """Return what an allocation holds while it is among `holders()`."""
         held = self.ask(alloc.group)
         for resource in UNITS:
-            held[resource] = self._allocated(alloc, resource)
+            held[resource] = self._allocated_amount(alloc, resource)
         return held | Counter(f"{PORT} {port}" for port in alloc.ports)
 
     def holders(self, node: Node) -> Sequence[Alloc]:
@@ -71,7 +71,7 @@ class Resources:
     def free(self, node: Node, resource: str) -> int:
         """Return how much of one of the resources in `UNITS` is left on a node."""
         if (node.ID, resource) not in self._free:
-            used = sum(self._allocated(alloc, resource) for alloc in self.holders(node))
+            used = sum(self._allocated_amount(alloc, resource) for alloc in self.holders(node))
             self._free[node.ID, resource] = capacity(node, resource) - used
         return self._free[node.ID, resource]
 
@@ -83,7 +83,7 @@ class Resources:
                 holders[alloc.NodeID].append(alloc)
         return holders
 
-    def _allocated(self, alloc: Alloc, resource: str) -> int:
+    def _allocated_amount(self, alloc: Alloc, resource: str) -> int:
         allocated = alloc.allocated
         if resource == DISK:
             return allocated.shared.DiskMB
@@ -93,7 +93,7 @@ class Resources:
             return allocated.comparable_cpu(counts_poststart=self._counts_poststart)
         return sum(len(task.Cpu.ReservedCores or ()) for task in allocated.tasks.values())
 
-    def _peak(self, amounts: Iterable[tuple[Lifecycle | None, int]]) -> int:
+    def _peak_amount(self, amounts: Iterable[tuple[Lifecycle | None, int]]) -> int:
         return peak(amounts, counts_poststart=self._counts_poststart)
 
 
@@ -108,20 +108,20 @@ def capacity(node: Node, resource: str) -> int:
         return node.NodeMaxAllocs or UNLIMITED
     if resource == CORES:
         reserved = _list(node.ReservedResources, "Cpu", "ReservedCpuCores")
-        return len(_cores(node).difference(reserved)) or UNLIMITED
+        return len(_reservable_cores(node).difference(reserved)) or UNLIMITED
     path = _PATHS.get(resource)
-    if path is None or not (total := _number(node.NodeResources, *path)):
+    if path is None or not (total := _int_field(node.NodeResources, *path)):
         return UNLIMITED
-    return total - _number(node.ReservedResources, *path)
+    return total - _int_field(node.ReservedResources, *path)
 
 
-def _cores(node: Node) -> set[int]:
+def _reservable_cores(node: Node) -> set[int]:
     return set(_list(node.NodeResources, "Cpu", "ReservableCpuCores"))
 
 
 def is_reserved(node: Node, port: int, host_network: str = "") -> bool:
     """Whether the configuration of a node keeps a port from allocations: in one host network, or else in any."""
-    if _has_port(str(_field(node.ReservedResources, "Networks", "ReservedHostPorts")), port):
+    if _has_port(str(_nested_field(node.ReservedResources, "Networks", "ReservedHostPorts")), port):
         return True
     addresses = [each for each in node.addresses if host_network in ("", each.Alias)]
     return any(_has_port(each.ReservedPorts, port) for each in addresses)
@@ -135,19 +135,19 @@ def _has_port(ranges: str, port: int) -> bool:
     return False
 
 
-def _field(packed: Buffer, *path: str) -> Any:
+def _nested_field(packed: Buffer, *path: str) -> Any:
     value = decoded(packed, dict[str, msgspec.Raw]) or {}
     name, *rest = path
     if name not in value:
         return None
-    return _field(value[name], *rest) if rest else decoded(value[name], _LEAF)
+    return _nested_field(value[name], *rest) if rest else decoded(value[name], _LEAF)
 
 
-def _number(packed: Buffer, *path: str) -> int:
-    value = _field(packed, *path)
+def _int_field(packed: Buffer, *path: str) -> int:
+    value = _nested_field(packed, *path)
     return value if isinstance(value, int) else 0
 
 
 def _list(packed: Buffer, *path: str) -> list[int]:
-    value = _field(packed, *path)
+    value = _nested_field(packed, *path)
     return value if isinstance(value, list) else []

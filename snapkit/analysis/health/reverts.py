@@ -65,10 +65,10 @@ def choose_revert(versions: Iterable[Record], causes: Collection[int] = (), work
         causes: The numbers of the versions to undo. Default: the current version, whose deployment has not succeeded.
         worked: The numbers of versions that are known to have worked. The next one may have cancelled their deployment.
     """
-    history = _history(versions, worked)
+    history = _version_history(versions, worked)
     if not history:
         return Revert(None, "Nomad retains no version of the job.")
-    causes = causes or _unfinished(history)
+    causes = causes or _unproven_versions(history)
     target = _last_good(history, before=min(causes))
     if target is None:
         return Revert(None, "Nomad retains no earlier version that is known to work.")
@@ -86,7 +86,7 @@ def choose_revert(versions: Iterable[Record], causes: Collection[int] = (), work
     return Revert(target.number, " ".join(filter(None, remarks)), target.has_canaries)
 
 
-def _unfinished(history: Sequence[_Version]) -> list[int]:
+def _unproven_versions(history: Sequence[_Version]) -> list[int]:
     """Return the current version, or the release that it only scaled or started, if that has not passed either."""
     first = history[-1]
     for version in reversed(history):
@@ -112,7 +112,7 @@ def _is_same(target: _Version, current: _Version) -> bool:
 
 def _lost_release(versions: Sequence[_Version], causes: Collection[int]) -> str:
     """Describe a release that is no cause, and that may be good."""
-    for version in _releases(versions):
+    for version in _release_versions(versions):
         if version.number in causes:
             continue
         if version.is_off:
@@ -124,7 +124,7 @@ def _lost_release(versions: Sequence[_Version], causes: Collection[int]) -> str:
     return ""
 
 
-def _releases(versions: Sequence[_Version]) -> list[_Version]:
+def _release_versions(versions: Sequence[_Version]) -> list[_Version]:
     """Return the versions that changed more than a stop or a scaling does, and not back to the target."""
     releases = []
     for previous, version in pairwise(versions):
@@ -177,7 +177,7 @@ def _other_releases(versions: Sequence[_Version], causes: Collection[int]) -> st
             f"Nomad has kept version {target.number}, because it is the last stable one. "
             f"The revert undoes everything since version {target.number}. The current version is {current.number}."
         )
-    numbers = [version.number for version in _releases(versions)]
+    numbers = [version.number for version in _release_versions(versions)]
     if len(causes) == 1:
         numbers = [number for number in numbers if number not in causes]
     if not numbers:
@@ -202,15 +202,15 @@ def _other_counts(target: _Version, current: _Version) -> str:
 # -- reading versions
 
 
-def _history(records: Iterable[Record], worked: Collection[int]) -> list[_Version]:
+def _version_history(records: Iterable[Record], worked: Collection[int]) -> list[_Version]:
     """Return the versions of a job, oldest first."""
     ordered = sorted(records, key=lambda record: record.get("Version") or 0)
     # System jobs have deployments since Nomad 1.11, and a record does not name its release.
     was_ever_stable = any(record.get("Stable") for record in ordered)
-    return [_version(record, worked, was_ever_stable=was_ever_stable) for record in ordered]
+    return [_parse_version(record, worked, was_ever_stable=was_ever_stable) for record in ordered]
 
 
-def _version(job: Record, worked: Collection[int], *, was_ever_stable: bool) -> _Version:
+def _parse_version(job: Record, worked: Collection[int], *, was_ever_stable: bool) -> _Version:
     groups = [group for group in job.get("TaskGroups") or () if group]
     counts = {group.get("Name") or "": group.get("Count") or 0 for group in groups}
     updates = [group.get("Update") or {} for group in groups]

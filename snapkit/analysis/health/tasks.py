@@ -46,7 +46,7 @@ class TaskProblem(NamedTuple):
 
 def task_fault(task: TaskRun) -> Fault | None:
     """Return what the templates of a task wait for, or else its last failure."""
-    return _missing(unplanned_events(task), lambda _namespace, _path: None) or last_failure(task)
+    return _missing_dependency_fault(unplanned_events(task), lambda _namespace, _path: None) or last_failure(task)
 
 
 def failure(tasks: Mapping[str, TaskRun]) -> str:
@@ -128,7 +128,7 @@ def task_problem(alloc: Alloc, name: str, task: TaskRun, now: int, created: _Cre
     if task.Paused in PAUSES:
         fault = Fault(Kind.OTHER, PAUSES[task.Paused])
     elif task.State == "pending":
-        fault = _missing(events, created)
+        fault = _missing_dependency_fault(events, created)
     if fault is not None:
         fault = located(fault._replace(task=name), alloc)
         return TaskProblem("waiting", fault.summary, fault)
@@ -151,7 +151,7 @@ def task_problem(alloc: Alloc, name: str, task: TaskRun, now: int, created: _Cre
     )
 
 
-def _missing(events: Sequence[TaskEvent], created: _Created | None) -> Fault | None:
+def _missing_dependency_fault(events: Sequence[TaskEvent], created: _Created | None) -> Fault | None:
     """Return the template dependency that a task has lacked since its last start."""
     for event in reversed(events):
         if event.Type in ("Started", "Restarting"):

@@ -24,9 +24,12 @@ def clock_conflict(entries: Mapping[int, Entry], snapshots: Iterable[Snapshot]) 
         taken = int(meta.taken.timestamp()) * SECOND
         following = entries.get(last.index + 1)
         if last.time and last.time > taken + TOLERANCE:
-            fact = f"entry {last.index:,} {_span(last.time - taken)} after {meta.source}, which already has that write"
+            fact = (
+                f"entry {last.index:,} {_format_duration(last.time - taken)} after {meta.source}, "
+                "which already has that write"
+            )
         elif following and following.time and not following.recovered and following.time < taken - TOLERANCE:
-            span = _span(taken - following.time)
+            span = _format_duration(taken - following.time)
             fact = f"entry {following.index:,} {span} before {meta.source}, which does not have that write yet"
         else:
             continue
@@ -34,5 +37,5 @@ def clock_conflict(entries: Mapping[int, Entry], snapshots: Iterable[Snapshot]) 
     return ""
 
 
-def _span(nanoseconds: int) -> str:
+def _format_duration(nanoseconds: int) -> str:
     return duration_text(timedelta(seconds=nanoseconds // SECOND))

@@ -74,17 +74,17 @@ def disk_usage(directory: DataDirectory) -> DiskUsage:
             size, request = len(entry.data), request_type_of(entry)
             parts["log: newer entries" if entry.index > saved_index else "log: entries in a snapshot"] += size
             types.add((request.name if request else entry.log_type,), size)
-            writes = _writes(entry, request)
+            writes = _object_writes(entry, request)
             for number, write in enumerate(writes):
                 group = write.table, key_text(write.key)
                 objects.add(group, size // len(writes) + (number < size % len(writes)))
                 if request is None or request.name != "ApplyPlanResults":
                     deleted[group] = write.action in DELETIONS
-        parts.update(_unused(log, parts.total()))
-    unfinished = sum(map(_size, states.glob("*.tmp")))
-    parts.update({"snapshots": _size(states) - unfinished, "unfinished snapshots": unfinished})
+        parts.update(_unused_bytes(log, parts.total()))
+    unfinished = sum(map(_size_on_disk, states.glob("*.tmp")))
+    parts.update({"snapshots": _size_on_disk(states) - unfinished, "unfinished snapshots": unfinished})
     is_complete = directory.raft.name == "raft" and path_exists(directory.server / "node-id")
-    parts["other files"] = _size(directory.server if is_complete else directory.raft) - parts.total()
+    parts["other files"] = _size_on_disk(directory.server if is_complete else directory.raft) - parts.total()
     rows = [(part, size, size / parts.total(), REMEDIES[part]) for part, size in parts.most_common() if size > 0]
     by_part = typed_frame({"Part": "str", "Bytes": "Int64", "Share": "Float64", "Remedy": "str"}, rows)
     by_object = objects.frame("Table", "Key")
@@ -93,7 +93,7 @@ def disk_usage(directory: DataDirectory) -> DiskUsage:
     return DiskUsage(by_part.set_index("Part"), types.frame("Type"), by_object, notes)
 
 
-def _writes(entry: Entry, request: RequestType | None) -> list[ObjectWrite]:
+def _object_writes(entry: Entry, request: RequestType | None) -> list[ObjectWrite]:
     """Return the objects among which the bytes of an entry are divided."""
     if request is not None:
         with suppress(SnapshotError, KeyError, TypeError, ValueError):
@@ -104,9 +104,9 @@ def _writes(entry: Entry, request: RequestType | None) -> list[ObjectWrite]:
     return [ObjectWrite("", (), "")]
 
 
-def _unused(log: Path, in_entries: int) -> dict[str, int]:
+def _unused_bytes(log: Path, in_entries: int) -> dict[str, int]:
     """Return the bytes of a log that are not in entries."""
-    rest = _size(log) - in_entries
+    rest = _size_on_disk(log) - in_entries
     if path_is_dir(log):
         return {"log: preallocated or deleted": rest}
     with read_errors(log), open_regular(log) as stream:
@@ -122,7 +122,7 @@ def _unused(log: Path, in_entries: int) -> dict[str, int]:
     return unused | {"log: page overhead": rest - sum(unused.values())}
 
 
-def _size(path: Path) -> int:
+def _size_on_disk(path: Path) -> int:
     """Return the size in bytes of a file, or of all files in a directory."""
     total = 0
     for each in [path, *path.rglob("*")]:

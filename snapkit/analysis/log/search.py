@@ -36,7 +36,7 @@ def hits_in_log(log: Log, queries: list[Query], mask: Mask) -> Iterator[tuple[in
             continue
         try:
             fields = fields_of(entry)
-            leaves = [leaf for leaf in walk(_unpacked(fields), REQUEST) if isinstance(leaf.value, bytes)]
+            leaves = [leaf for leaf in walk(_unpack_request(fields), REQUEST) if isinstance(leaf.value, bytes)]
         except RecordError as error:
             raise error.at(f"entry {index}").at(log.source) from error
         items = variables.items(fields.get("Var"))
@@ -53,7 +53,7 @@ def hits_in_log(log: Log, queries: list[Query], mask: Mask) -> Iterator[tuple[in
     _note_unread(log, encrypted)
 
 
-def _unpacked(fields: Mapping[str, Buffer]) -> dict[bytes, object]:
+def _unpack_request(fields: Mapping[str, Buffer]) -> dict[bytes, object]:
     request = {name.encode(): unpack(packed) for name, packed in fields.items() if name != "Jobs"}
     if "Jobs" in fields:  # Its keys are maps, which `unpack()` rejects.
         request[b"Jobs"] = dict.fromkeys(name.encode() for name in request_json(fields, None)["Jobs"])

@@ -37,7 +37,7 @@ def describe_write(write: ObjectWrite, before: bytes | None, authors: Authors, m
     if not write.table:
         return str(write.action)
     verb = _ATTEMPTS.get(write.attempt, write.action)
-    sentence = mask_credentials(with_object(verb, _name(write, before, authors)), mask)
+    sentence = mask_credentials(with_object(verb, _object_display_name(write, before, authors)), mask)
     if detail := write.detail + (write.message.shown(mask, MAX_MESSAGE_LENGTH) if write.message else ""):
         sentence += f", {detail}"
     if write.verdict.outcome == "rejected":
@@ -56,7 +56,7 @@ def write_text(row: LogWrite, authors: Authors, mask: Mask) -> tuple[str, list[s
         return row.summary, []
     name = _display_name(row, authors)
     sentence = mask_credentials(with_object(_ATTEMPTS.get(write.attempt, write.action), name), mask)
-    details = [] if write.verdict.outcome == "rejected" else _changes(row, name, authors, mask)
+    details = [] if write.verdict.outcome == "rejected" else _describe_changes(row, name, authors, mask)
     if write.message is not None:
         is_tag = row.type == "JobVersionTagRequestType"
         details.append(replace(write.message, words='Tag: "{}"' if is_tag else 'Message: "{}"').shown(mask))
@@ -79,7 +79,7 @@ def _display_name(row: LogWrite, authors: Authors) -> str:
     return name if write.version is None else f"version {write.version} of {name}"
 
 
-def _changes(row: LogWrite, name: str, authors: Authors, mask: Mask) -> list[str]:
+def _describe_changes(row: LogWrite, name: str, authors: Authors, mask: Mask) -> list[str]:
     table, before, after = row.write.table, row.before, row.write.record
     if after is None:
         return []
@@ -95,7 +95,7 @@ def _changes(row: LogWrite, name: str, authors: Authors, mask: Mask) -> list[str
     return lines
 
 
-def _name(write: ObjectWrite, before: bytes | None, authors: Authors) -> str:
+def _object_display_name(write: ObjectWrite, before: bytes | None, authors: Authors) -> str:
     """Return the display name of an object: `node client1`, or `node 1b2c3d4e` if its name is unknown."""
     name = _bare_name(write, before, authors)
     return name if write.table == "jobs" else f"{noun(write.table)} {name}".strip()

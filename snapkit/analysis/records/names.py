@@ -22,14 +22,16 @@ def names_in(table: str, snapshots: Iterable[Snapshot], log: Writes | None = Non
     """Return the names that each object of a table has or had, by its key as strings."""
     names: dict[Key, set[str]] = defaultdict(set)
     is_named = has_names(table)
-    for key, record in _records(table, snapshots, log):
+    for key, record in _all_record_versions(table, snapshots, log):
         known = names[tuple(map(str, key))]
         if is_named and record is not None:
             known.add(text_field(pick(record, {"Name": None}).get(b"Name")))
     return dict(names)
 
 
-def _records(table: str, snapshots: Iterable[Snapshot], log: Writes | None) -> Iterator[tuple[Key, Buffer | None]]:
+def _all_record_versions(
+    table: str, snapshots: Iterable[Snapshot], log: Writes | None
+) -> Iterator[tuple[Key, Buffer | None]]:
     for snapshot in snapshots:
         yield from snapshot.records(table).items()
     if log is not None:

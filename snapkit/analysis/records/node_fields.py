@@ -39,7 +39,7 @@ MEASUREMENT_NOISE = 0.01  # the share by which two measurements of the same host
 
 def is_configured(change: FieldChange) -> bool:
     """Whether only an operator can have made a change of a node."""
-    return _field(change) in CONFIGURED
+    return _top_level_field(change) in CONFIGURED
 
 
 def affects_scheduling(change: FieldChange) -> bool:
@@ -48,7 +48,7 @@ def affects_scheduling(change: FieldChange) -> bool:
     now = unpack(change.after or NIL)
     if change.path == "NodePool":  # before 1.6, all nodes were in the default pool
         return (was or b"default") != (now or b"default")
-    if is_configured(change) or _field(change) in AVAILABILITY:
+    if is_configured(change) or _top_level_field(change) in AVAILABILITY:
         return True
     if change.path == 'Attributes["os.signals"]':  # the order is random
         return set(text_field(was).split(",")) != set(text_field(now).split(","))
@@ -57,7 +57,7 @@ def affects_scheduling(change: FieldChange) -> bool:
     return bool(_DETECTED.fullmatch(change.path)) and not _VOLATILE.fullmatch(change.path)
 
 
-def _field(change: FieldChange) -> str:
+def _top_level_field(change: FieldChange) -> str:
     return re.split(r"[.\[]", change.path, maxsplit=1)[0]
 
 

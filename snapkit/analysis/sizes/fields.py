@@ -66,7 +66,7 @@ def packed(maps: Sequence[Buffer], names: Sequence[str]) -> dict[str, list[Buffe
         # A value of one byte is nil or an empty map.
         batch = [each if len(each) > 1 else EMPTY_MAP for each in maps[start : start + BATCH]]
         try:
-            structs = _decoder(tuple(columns)).decode(as_array(batch))
+            structs = _make_decoder(tuple(columns)).decode(as_array(batch))
         except MSGSPEC_ERRORS:  # a value is no map, or has keys that are no strings
             rows = split_maps(batch)
             for name, column in columns.items():
@@ -78,7 +78,7 @@ def packed(maps: Sequence[Buffer], names: Sequence[str]) -> dict[str, list[Buffe
 
 
 @lru_cache
-def _decoder(names: tuple[str, ...]) -> msgspec.msgpack.Decoder[Any]:
+def _make_decoder(names: tuple[str, ...]) -> msgspec.msgpack.Decoder[Any]:
     """Return a decoder for a list of maps that keeps the named fields packed, and skips the others."""
     struct: Any = msgspec.defstruct("Fields", [(name, msgspec.Raw, msgspec.Raw(NIL)) for name in names], gc=False)
     return msgspec.msgpack.Decoder(list[struct])
@@ -154,15 +154,15 @@ class _Measure:
         self.bytes[column.path] += size
         self.own[column.path] += size
         if column.type.nested:
-            self.own[column.path] -= sum(self.add(inner, depth - 1) for inner in self._inside(column))
+            self.own[column.path] -= sum(self.add(inner, depth - 1) for inner in self._child_columns(column))
         return size
 
-    def _inside(self, column: _Column) -> Iterator[_Column]:
+    def _child_columns(self, column: _Column) -> Iterator[_Column]:
         """Yield the child columns of a column."""
         path, values, _, type_ = column
         if type_.kind == "any":  # some values can be maps, and others lists
-            yield from self._inside(column._replace(type=Type("map", ANY)))
-            yield from self._inside(column._replace(type=Type("list", ANY)))
+            yield from self._child_columns(column._replace(type=Type("map", ANY)))
+            yield from self._child_columns(column._replace(type=Type("list", ANY)))
         elif type_.kind == "list":
             yield _Column(f"{path}[]", items_of_lists(values), 0, type_.element or ANY)
         elif type_.kind == "map":

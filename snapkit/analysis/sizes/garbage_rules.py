@@ -104,21 +104,25 @@ class _Collector:
             by_eval |= allocs_due
         jobs_due = self._jobs_due(evals_due)
         own = [by_eval.get(text_field(alloc["ID"]), NEVER) for alloc in self._rows["allocs"]]
-        allocs = self._dated("allocs", "eval", own, jobs_due)
+        allocs = self._garbage_with_due_times("allocs", "eval", own, jobs_due)
         by_alloc = {text_field(alloc["ID"]): each.due for alloc, each in zip(self._rows["allocs"], allocs, strict=True)}
         services_due = [by_alloc.get(text_field(service["AllocID"]), NEVER) for service in self._rows["services"]]
         by_table = {
             "allocs": allocs,
-            "evals": self._dated("evals", "eval", evals_due, jobs_due),
-            "deployments": self._dated("deployments", "deployment", self._deployments_due(by_alloc), jobs_due),
-            "nodes": self._dated("nodes", "node", self._nodes_due(by_alloc), {}),
-            "services": self._dated("services", "eval", services_due, {}),
+            "evals": self._garbage_with_due_times("evals", "eval", evals_due, jobs_due),
+            "deployments": self._garbage_with_due_times(
+                "deployments", "deployment", self._deployments_due(by_alloc), jobs_due
+            ),
+            "nodes": self._garbage_with_due_times("nodes", "node", self._nodes_due(by_alloc), {}),
+            "services": self._garbage_with_due_times("services", "eval", services_due, {}),
         }
         for table, rows in self._rows.items():
-            dated = by_table.get(table) or self._dated(table, "job", [NEVER] * len(rows), jobs_due)
+            dated = by_table.get(table) or self._garbage_with_due_times(table, "job", [NEVER] * len(rows), jobs_due)
             yield from (each for each in dated if each.due < NEVER)
 
-    def _dated(self, table: str, collector: str, own: Sequence[int], jobs_due: Mapping[JobKey, int]) -> list[Garbage]:
+    def _garbage_with_due_times(
+        self, table: str, collector: str, own: Sequence[int], jobs_due: Mapping[JobKey, int]
+    ) -> list[Garbage]:
         """Return all records of a table. Each is due at its own time, or with its job if that is earlier."""
         kind, records = BY_TABLE[table], self._records[table]
         with table_in_errors(kind):
@@ -132,20 +136,20 @@ class _Collector:
             dated.append(Garbage(table, key, namespace or None, job or None, *removed, len(record) + 1))  # type byte
         return dated
 
-    def _since(self, time: Any, index: Any) -> int:
+    def _age_origin(self, time: Any, index: Any) -> int:
         """Return the time from which Nomad measures the age of an object."""
         if self._time_of_index is not None:
             return self._time_of_index(number_field(index) or 0)
         return number_field(time) or 0
 
-    def _modified(self, row: Row) -> int:
-        return self._since(row["ModifyTime"], row["ModifyIndex"])
+    def _modify_time(self, row: Row) -> int:
+        return self._age_origin(row["ModifyTime"], row["ModifyIndex"])
 
     def _eval_due(self, evaluation: Row, threshold: int, *, with_job: bool) -> tuple[int, dict[str, int]]:
         """Return when an evaluation is due, and each of its allocations by ID (Nomad's gcEval)."""
         if text_field(evaluation["Status"]) not in TERMINAL_EVAL:
             return NEVER, {}
-        old_enough = self._modified(evaluation) + threshold
+        old_enough = self._modify_time(evaluation) + threshold
         job = self._jobs.get(_job_of(evaluation, "JobID"))
         allocs_due = {}
         for alloc in self._allocs_of_eval.get(text_field(evaluation["ID"]), ()):
@@ -157,7 +161,7 @@ class _Collector:
                 due = self._alloc_due(alloc, job, threshold)
             else:  # without its allocations, a batch job would run again. So only older ones are collected
                 is_older = (number_field(alloc["CreateIndex"]) or 0) < (number_field(job["JobModifyIndex"]) or 0)
-                due = self._modified(alloc) + threshold + 1 if is_older and _is_terminal(alloc) else NEVER
+                due = self._modify_time(alloc) + threshold + 1 if is_older and _is_terminal(alloc) else NEVER
             allocs_due[text_field(alloc["ID"])] = max(old_enough, due)
         return max([old_enough, *allocs_due.values()]), allocs_due
 
@@ -165,20 +169,22 @@ class _Collector:
         """Return when an allocation is due, apart from its evaluation (Nomad's allocGCEligible)."""
         if not _is_terminal(alloc) or alloc["ClientStatus"] == b"running":
             return NEVER
-        due = self._modified(alloc) + threshold
+        due = self._modify_time(alloc) + threshold
         if job is None or job["Stop"] or job["Status"] == b"dead":
             return due
         if alloc["DesiredStatus"] == b"stop" or alloc["ClientStatus"] != b"failed" or alloc["NextAllocation"]:
             return due
         # It has failed, and has no replacement. Nomad keeps it while it may still reschedule it.
-        groups = map(_map, as_list(unpacked([job["record"]], ["TaskGroups"])["TaskGroups"][0]))
-        policy = next((_map(g.get(b"ReschedulePolicy")) for g in groups if g.get(b"Name") == alloc["TaskGroup"]), {})
+        groups = map(_map_or_empty, as_list(unpacked([job["record"]], ["TaskGroups"])["TaskGroups"][0]))
+        policy = next(
+            (_map_or_empty(g.get(b"ReschedulePolicy")) for g in groups if g.get(b"Name") == alloc["TaskGroup"]), {}
+        )
         if not (policy.get(b"Unlimited") or policy.get(b"Attempts")):
             return due
-        attempts = as_list(_map(alloc["RescheduleTracker"]).get(b"Events"))
+        attempts = as_list(_map_or_empty(alloc["RescheduleTracker"]).get(b"Events"))
         if policy.get(b"Unlimited") or not attempts:
             return NEVER
-        last_attempt = number_field(_map(attempts[-1]).get(b"RescheduleTime")) or 0
+        last_attempt = number_field(_map_or_empty(attempts[-1]).get(b"RescheduleTime")) or 0
         return max(due, last_attempt + (number_field(policy.get(b"Interval")) or 0) + 1)
 
     def _jobs_due(self, evals_due: Sequence[int]) -> dict[JobKey, int]:
@@ -187,7 +193,7 @@ class _Collector:
         versions = self._rows["job_versions"]
         tagged = {_job_of(version, "ID") for version in versions if version["VersionTag"] is not None}
         due = {
-            key: self._since(job["SubmitTime"], job["CreateIndex"]) + threshold
+            key: self._age_origin(job["SubmitTime"], job["CreateIndex"]) + threshold
             for key, job in self._jobs.items()
             if key not in tagged and (decoded(job["record"], Job) or Job()).is_gcable
         }
@@ -201,7 +207,7 @@ class _Collector:
         """Return when each deployment is due (Nomad's deploymentGC)."""
         blocked, threshold = self._blocked_until("DeploymentID", allocs_due), self._thresholds.deployment_gc_threshold
         return [
-            max(self._modified(deployment) + threshold, blocked[text_field(deployment["ID"])])
+            max(self._modify_time(deployment) + threshold, blocked[text_field(deployment["ID"])])
             if text_field(deployment["Status"]) not in ACTIVE_DEPLOYMENT
             else NEVER
             for deployment in self._rows["deployments"]
@@ -211,7 +217,7 @@ class _Collector:
         """Return when each node is due (Nomad's nodeGC)."""
         blocked, due = self._blocked_until("NodeID", allocs_due), []
         for node in self._rows["nodes"]:
-            since = self._since((number_field(node["StatusUpdatedAt"]) or 0) * SECOND, node["ModifyIndex"])
+            since = self._age_origin((number_field(node["StatusUpdatedAt"]) or 0) * SECOND, node["ModifyIndex"])
             old_enough = since + self._thresholds.node_gc_threshold if node["Status"] == b"down" else NEVER
             due.append(max(old_enough, blocked[text_field(node["ID"])]))
         return due
@@ -257,5 +263,5 @@ def _time_table(snapshot: Snapshot) -> Callable[[int], int] | None:
     return lambda index: times[bisect_left(indexes, index)]
 
 
-def _map(value: Any) -> dict[bytes, Any]:
+def _map_or_empty(value: Any) -> dict[bytes, Any]:
     return value if isinstance(value, dict) else {}

@@ -131,7 +131,7 @@ def duplication(snapshot: Snapshot) -> pd.DataFrame:
             if table == "allocs":
                 jobs = [job for job in packed(jobs, ["Job"])["Job"] if len(job) > 1]  # one byte: it has no job
             columns = unpacked(jobs, ["Namespace", "ID", "Version", "CreateIndex"])
-        part = _frame(columns | {"Job": columns["ID"]}, list(map(len, jobs)))
+        part = _sizes_frame(columns | {"Job": columns["ID"]}, list(map(len, jobs)))
         part["CreateIndex"] = pd.array(list(map(number_field, columns["CreateIndex"])), dtype="Int64")
         parts.append(part.assign(Allocs=int(table == "allocs")))
     groups = pd.concat(parts).groupby(["Namespace", "Job", "Version", "CreateIndex"], dropna=False)
@@ -156,14 +156,16 @@ _LABELS: Mapping[str, list[str]] = {
 
 def _by_label(snapshot: Snapshot, by: str) -> pd.DataFrame:
     """Return the Count and Bytes of the records with equal labels, such as all records of one job."""
-    parts = [_frame({}, [])]  # so that a state without records has the columns, too
+    parts = [_sizes_frame({}, [])]  # so that a state without records has the columns, too
     for byte, records in records_by_type(snapshot).items():
         kind = record_type(byte)
         with table_in_errors(kind):
             if by == "group" and kind.struct == "Job":
                 parts.append(_parts_of_jobs(records))
             else:
-                parts.append(_frame(labels_of(kind, records, by), [len(record) + 1 for record in records]))  # type byte
+                parts.append(
+                    _sizes_frame(labels_of(kind, records, by), [len(record) + 1 for record in records])
+                )  # Each record also has a type byte.
     frame = pd.concat(parts, ignore_index=True)
     frame.loc[:0, "Bytes"] += len(snapshot.header)  # attributed to the first record
     if by == "parent":
@@ -207,10 +209,10 @@ def _parts_of_jobs(jobs: Sequence[Buffer]) -> pd.DataFrame:
         rows.append((namespace, id, None, len(job) + 1 - sum(map(len, own))))
         rows += [(namespace, id, next(names), len(group)) for group in own]
     *labels, sizes = zip(*rows, strict=True)
-    return _frame(dict(zip(_LABELS["group"], labels, strict=True)), sizes)
+    return _sizes_frame(dict(zip(_LABELS["group"], labels, strict=True)), sizes)
 
 
-def _frame(labels: Mapping[str, Sequence[Any]], sizes: Sequence[int]) -> pd.DataFrame:
+def _sizes_frame(labels: Mapping[str, Sequence[Any]], sizes: Sequence[int]) -> pd.DataFrame:
     """Return a row for each size: its labels, Count (1) and Bytes."""
     unknown = [None] * len(sizes)
     frame: dict[str, Any] = {}

@@ -100,8 +100,8 @@ class StartCheck:
         key = _demand_key(job, group), wanted
         likely = [node for node in likely if node.ID in self._node_ids]
         if key not in self._placements:
-            self._placements[key] = self._placement(_Demand(self._cluster, job, group), wanted, likely)
-        found = dict.fromkeys([self._placements[key], *self._variables(job, group)])
+            self._placements[key] = self._placement_obstacle(_Demand(self._cluster, job, group), wanted, likely)
+        found = dict.fromkeys([self._placements[key], *self._variable_obstacles(job, group)])
         return [self._masked(each) for each in found if each is not None]
 
     def _masked(self, obstacle: Obstacle) -> Obstacle:
@@ -113,15 +113,15 @@ class StartCheck:
 
     # -- nodes
 
-    def _sample(self, demand: _Demand) -> Iterator[Node]:
+    def _nodes_to_check(self, demand: _Demand) -> Iterator[Node]:
         """Yield the nodes that are worth a check. It is lazy, because most jobs fit on the nodes that they run on."""
         yield from self._classes.sample(demand.feasibility.job, demand.feasibility.constraints)
 
-    def _placement(self, demand: _Demand, wanted: int, likely: Iterable[Node]) -> Obstacle | None:
+    def _placement_obstacle(self, demand: _Demand, wanted: int, likely: Iterable[Node]) -> Obstacle | None:
         # For each distinct_hosts and distinct_property, its values on the nodes that fit.
         values: dict[Constraint, set[str | None]] = {each: set() for each in demand.distinct}
         room: dict[Constraint, int] = {}
-        for node in filter(demand.fits, chain(likely, self._sample(demand))):
+        for node in filter(demand.fits, chain(likely, self._nodes_to_check(demand))):
             for constraint, seen in values.items():
                 seen.add(node.ID if constraint.operand == "distinct_hosts" else resolve(constraint.left, node))
                 room[constraint] = len(seen) * constraint.distinct_limit
@@ -136,7 +136,7 @@ class StartCheck:
 
     def _no_node(self, demand: _Demand) -> Obstacle:
         """Name a need that no node meets, or else what the nodes lack that pass the most checks."""
-        nodes = list(self._sample(demand))
+        nodes = list(self._nodes_to_check(demand))
         needs = sorted({next(demand.unmet(node)) for node in nodes})
         if not needs:
             return Obstacle(ObstacleKind.NO_NODE, "there is no node", "a node")
@@ -188,7 +188,7 @@ class StartCheck:
                 policies += [as_attached_to(record, job_id) for record in records]
         return may_read(job, read, policies)
 
-    def _variables(self, job: Job, group: JobGroup) -> Iterator[Obstacle]:
+    def _variable_obstacles(self, job: Job, group: JobGroup) -> Iterator[Obstacle]:
         packed = bytes(group.Tasks)
         if b"nomadVar" not in packed and _NOMAD_SECRET not in packed:
             return

@@ -90,7 +90,7 @@ def jobs_at_risk(
         runs[job.Namespace, job.ParentID].append(job)
     found = []
     for job in filter(_starts_again, jobs):
-        obstacles = list(_obstacles(check, workload.cluster, job))
+        obstacles = list(_obstacles_by_group(check, workload.cluster, job))
         if not obstacles:
             continue
         is_failing = job.is_parent and workload.health_of([job, *runs[job.key]])[job.key].state in NOT_FINE
@@ -111,7 +111,7 @@ def _starts_again(job: Job) -> bool:
     return job.is_parent or not job.is_batch
 
 
-def _obstacles(check: StartCheck, cluster: ClusterState, job: Job) -> Iterator[tuple[str, Obstacle]]:
+def _obstacles_by_group(check: StartCheck, cluster: ClusterState, job: Job) -> Iterator[tuple[str, Obstacle]]:
     find = _of_next_run if job.is_parent else _of_running_group
     for group in job.TaskGroups or ():
         if group.Count > 0:

@@ -51,12 +51,12 @@ def with_actions(events: Sequence[Event], actions: Sequence[Action]) -> list[Eve
         is_deletion = action.action in _DELETIONS and (action.key or not action.index)
         is_range = is_deletion or action.action == Verb.RESTORED
         positions = unclaimed[action.table, action.key, None if is_range else action.index or -1]
-        found = next((each for each in positions if _shows(events[each], action)), None)
+        found = next((each for each in positions if _is_same_write(events[each], action)), None)
         if found is not None:
             positions.remove(found)
-            merged[found] = _dated(events[found], action)
+            merged[found] = _attach_action(events[found], action)
             continue
-        event = _dated(_own_event(action), action)
+        event = _attach_action(_own_event(action), action)
         if is_range and (unnamed := unclaimed[action.table, (), action.index or -1]):
             merged[unnamed.pop()] = event  # the action knows what the last write to the table deleted
         else:
@@ -73,7 +73,7 @@ def _object_of(event: Event) -> tuple[str, tuple[Any, ...]]:
     return event.table, event.key
 
 
-def _shows(event: Event, action: Action) -> bool:
+def _is_same_write(event: Event, action: Action) -> bool:
     """Whether an event of the object of an action is the same write."""
     if action.lost_versions and action.is_upper_bound:
         return False  # The event of the last version keeps its exact time.
@@ -106,7 +106,7 @@ def _own_event(action: Action) -> Event:
     return replace(event, namespace=key.get("Namespace"), job=job, node=node)
 
 
-def _dated(event: Event, action: Action) -> Event:
+def _attach_action(event: Event, action: Action) -> Event:
     """Return an event with an action, and with the time and token that the action has in every other view."""
     return replace(
         event,

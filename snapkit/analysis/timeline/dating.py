@@ -111,7 +111,7 @@ def dated_events(
     events = [] if only_actions else events_of(ordered, progress)
     events = with_actions(events, ledger(ordered, log, routine=not only_actions))
     texts = _Texts(ordered, log, lay_out)
-    return _date(events, clock or Clock.of(*ordered), max_messages, texts, in_order=only_actions)
+    return _build_dated_timeline(events, clock or Clock.of(*ordered), max_messages, texts, in_order=only_actions)
 
 
 class _Texts:
@@ -148,7 +148,7 @@ def _names_of_nodes(snapshots: Sequence[Snapshot]) -> dict[str, str]:
     return names
 
 
-def _date(
+def _build_dated_timeline(
     events: Sequence[Event],
     clock: Clock,
     max_messages: int | None,

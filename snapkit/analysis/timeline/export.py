@@ -49,7 +49,7 @@ def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None,
     refuse_existing(target, overwrite)
     with temporary_name(target) as temporary:
         if file_format == "parquet":
-            pyarrow.parquet.write_table(_arrow(frame), temporary)
+            pyarrow.parquet.write_table(_to_arrow(frame), temporary)
         elif file_format == "csv":
             _write_csv(_for_timesketch(frame), temporary)
         else:
@@ -65,7 +65,7 @@ _TIME_DESCRIPTIONS = {"Time": "Event Time", "TimeEarliest": "Start of Window", "
 
 def _for_timesketch(frame: pd.DataFrame) -> pa.Table:
     """Return a timeline with the columns that Timesketch needs first."""
-    events = _arrow(frame)
+    events = _to_arrow(frame)
     timestamps = pc.coalesce(*(events[name] for name in _TIME_DESCRIPTIONS), pa.scalar(0, pa.timestamp("ns", "UTC")))
     descriptions = [
         pc.if_else(pc.is_valid(events[name]), meaning, None) for name, meaning in _TIME_DESCRIPTIONS.items()
@@ -86,7 +86,7 @@ def _iso_times(times: pa.ChunkedArray, unit: str, zone: str) -> pa.ChunkedArray:
     return pc.binary_join_element_wise(pc.replace_substring(texts, " ", "T"), zone, "")
 
 
-def _arrow(frame: pd.DataFrame) -> pa.Table:
+def _to_arrow(frame: pd.DataFrame) -> pa.Table:
     """Return a timeline as an Arrow table, with its keys as lists of strings."""
     keys = pa.array([[str(part) for part in key] for key in frame["Key"]], pa.list_(pa.string()))
     events = pa.Table.from_pandas(frame.drop(columns=["Key", KEY_TEXT], errors="ignore"), preserve_index=False)

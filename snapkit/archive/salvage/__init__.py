@@ -107,7 +107,7 @@ def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> D
             return replace(damaged, total=len(state), checksum_ok=True)
         return damaged
     outer = stack.enter_context(source.view())
-    data = _unwrapped(outer, limits, stack)
+    data = _strip_wrappers(outer, limits, stack)
     if len(data) > len(outer):  # the limit is relative to the file, not to the decompressed wrapper
         limits = replace(limits, ratio=round(limits.ratio * len(outer) / len(data), 3))
     begin = deflate_begin(data)
@@ -118,7 +118,7 @@ def _find_state(source: RereadableSource, limits: Limits, stack: ExitStack) -> D
     return from_state("state file", source.name, data, {})
 
 
-def _unwrapped(data: memoryview, limits: Limits, stack: ExitStack) -> memoryview:
+def _strip_wrappers(data: memoryview, limits: Limits, stack: ExitStack) -> memoryview:
     """Return the bytes of a snapshot without its wrappers, or the same bytes if that is damaged, too."""
     if not is_plain(bytes(data[:BLOCK])):
         with suppress(ArchiveError):

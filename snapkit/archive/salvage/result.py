@@ -123,7 +123,7 @@ class _Gap:
 
 def lost_ranges(damaged: DamagedState, header_end: int, runs: Sequence[RecordRun]) -> tuple[LostRange, ...]:
     """Return the parts of the state without recovered records. `runs` has these records, which follow the header."""
-    tallies = _tallies(runs)
+    tallies = _count_by_type(runs)
     unused = _unused_types(damaged.state, runs)
     ranges = []
     for gap in _with_missing_bytes(_find_gaps(damaged.state, header_end, runs), damaged):
@@ -134,7 +134,7 @@ def lost_ranges(damaged: DamagedState, header_end: int, runs: Sequence[RecordRun
     return tuple(ranges)
 
 
-def _tallies(runs: Sequence[RecordRun]) -> dict[int, TypeCount]:
+def _count_by_type(runs: Sequence[RecordRun]) -> dict[int, TypeCount]:
     """Return the number and the size of the recovered records of each type."""
     tallies: dict[int, TypeCount] = defaultdict(TypeCount)
     for run in runs:

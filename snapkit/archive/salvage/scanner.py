@@ -74,7 +74,7 @@ class Scanner:
 
     def _header_end(self) -> int:
         """Return the end offset of the header, which is a map, or 0 if it is damaged."""
-        unpacker = self._unpacker(0)
+        unpacker = self._unpacker_at(0)
         with suppress(*_DAMAGE):
             for _ in range(2 * unpacker.read_map_header()):  # names and values
                 unpacker.skip()
@@ -108,7 +108,7 @@ class Scanner:
 
     def _record_ends(self, offset: int) -> Iterator[int]:
         """Yield the end offset of each record, starting at an offset. Raises one of `_DAMAGE` on damage."""
-        unpacker = self._unpacker(offset)
+        unpacker = self._unpacker_at(offset)
         start = offset
         while unpacker.read_bytes(1):  # the type byte
             unpacker.skip()
@@ -148,7 +148,7 @@ class Scanner:
             return True
         return False
 
-    def _unpacker(self, offset: int) -> msgpack.Unpacker:
+    def _unpacker_at(self, offset: int) -> msgpack.Unpacker:
         """Return a decoder that starts at an offset. Only the most recent one is valid."""
         self._reader.offset = offset
         max_size = max(self._limits.record, READ_BYTES)

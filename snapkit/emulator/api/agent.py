@@ -34,7 +34,7 @@ def agent_members(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_node("read"))
     server = api.server
     body = {"ServerName": server.name, "ServerRegion": server.region, "ServerDC": server.datacenter}
-    return Response(body | {"Members": [_member(server)]})
+    return Response(body | {"Members": [_member_json(server)]})
 
 
 #: The member tags of a single-server cluster in Nomad 2.0.5, and the versions of Serf's protocols.
@@ -49,7 +49,7 @@ _PROTOCOLS = {
 }
 
 
-def _member(server: Server) -> Object:
+def _member_json(server: Server) -> Object:
     tags = _SINGLE_SERVER | {
         "region": server.region,
         "dc": server.datacenter,
@@ -88,7 +88,7 @@ def agent_self(api: Api, request: Request) -> Response:
         "last_snapshot_index": str(server.restored),
     }
     stats = {"nomad": nomad | {"leader": str(server.leader).lower()}, "raft": raft}
-    return Response({"config": config, "member": _member(server), "stats": stats})
+    return Response({"config": config, "member": _member_json(server), "stats": stats})
 
 
 @route("/agent/servers")
@@ -123,11 +123,11 @@ def license_(api: Api, request: Request) -> Response:
 def raft_configuration(api: Api, request: Request) -> Response:
     authorize(request.acl.management)
     server = api.server
-    peer = _peer(server) | {"Node": server.member, "RaftProtocol": "3"}
+    peer = _peer_json(server) | {"Node": server.member, "RaftProtocol": "3"}
     return Response({"Servers": [peer], "Index": 0})
 
 
-def _peer(server: Server) -> Object:
+def _peer_json(server: Server) -> Object:
     return {"ID": server.id, "Address": server.rpc, "Leader": server.leader, "Voter": True}
 
 
@@ -135,7 +135,7 @@ def _peer(server: Server) -> Object:
 def autopilot_health(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_operator("read"))
     server = api.server
-    health = _peer(server) | {
+    health = _peer_json(server) | {
         "Name": server.member,
         "SerfStatus": "alive",
         "Version": server.version,

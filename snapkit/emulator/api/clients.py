@@ -35,7 +35,11 @@ def files(api: Api, request: Request) -> Response:
             raise ApiError(400, "must provide task name")
     alloc = _require_allocation(api, request, *capabilities)
     if request.path["action"] != "ls" or not request.query.get("path", "").endswith("/secrets"):
-        raise ApiError(404, NO_PATH) if api.server.ended is None or _still_runs(api, alloc) else _unknown(alloc["ID"])
+        raise (
+            ApiError(404, NO_PATH)
+            if api.server.ended is None or _still_runs(api, alloc)
+            else _unknown_alloc_error(alloc["ID"])
+        )
     _require_running(api, alloc)
     return Response([{"Name": "api.sock", "IsDir": False, "Size": 0, "FileMode": "Srw-rw-rw-"}])
 
@@ -62,7 +66,7 @@ def _require_running(api: Api, alloc: Object) -> None:
     if api.server.ended is None:  # only after a restore is it known which allocations still run
         raise ApiError(404, NO_PATH)
     if not _still_runs(api, alloc):
-        raise _unknown(alloc["ID"])
+        raise _unknown_alloc_error(alloc["ID"])
 
 
 @route("/allocation/{id}/checks")
@@ -74,12 +78,14 @@ def checks(api: Api, request: Request) -> Response:
 def _require_allocation(api: Api, request: Request, *capabilities: str) -> Object:
     """Return the allocation in the path, if it exists and the caller has one of the capabilities."""
     alloc_id = request.path["id"]
-    alloc = api.get("allocs", alloc_id, missing=_unknown(alloc_id), fields=("ID", "Namespace", "ClientStatus"))
+    alloc = api.get(
+        "allocs", alloc_id, missing=_unknown_alloc_error(alloc_id), fields=("ID", "Namespace", "ClientStatus")
+    )
     request.require(*capabilities, namespace=alloc["Namespace"])
     return alloc
 
 
-def _unknown(alloc_id: str) -> ApiError:
+def _unknown_alloc_error(alloc_id: str) -> ApiError:
     return ApiError(404, f'Unknown allocation "{alloc_id}"')
 
 

@@ -337,7 +337,7 @@ def _allocations_by(api: Api, request: Request, field: str) -> Response:
 def evaluation(api: Api, request: Request) -> Response:
     eval_ = api.get("evals", request.path["id"], missing="eval not found")
     request.require("read-job", namespace=eval_["Namespace"])
-    if request.flag("related") and (related := _related(api, eval_)):
+    if request.flag("related") and (related := _related_eval_stubs(api, eval_)):
         eval_["RelatedEvals"] = related
     return Response(eval_, eval_["ModifyIndex"])
 
@@ -345,7 +345,7 @@ def evaluation(api: Api, request: Request) -> Response:
 _EVAL_STUB = zero_struct("EvaluationStub")
 
 
-def _related(api: Api, start: Object) -> list[Object]:
+def _related_eval_stubs(api: Api, start: Object) -> list[Object]:
     """Return stubs of all evaluations that NextEval, PreviousEval and BlockedEval lead to, directly or indirectly."""
     stubs: dict[str, Object] = {}
     to_visit = [start]

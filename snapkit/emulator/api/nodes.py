@@ -170,10 +170,10 @@ def volumes(api: Api, request: Request) -> Response:
 
 def _is_claimed_by(api: Api, row: Row, node_id: str) -> bool:
     [volume] = api.table("csi_volumes").decode([row], ("ReadClaims", "WriteClaims"))
-    return any(claim["NodeID"] == node_id for claim in _claims(volume))
+    return any(claim["NodeID"] == node_id for claim in _volume_claims(volume))
 
 
-def _claims(volume: Object) -> Iterator[Object]:
+def _volume_claims(volume: Object) -> Iterator[Object]:
     for name in ("ReadClaims", "WriteClaims"):
         yield from (volume.get(name) or {}).values()
 
@@ -224,7 +224,7 @@ def host_volume(api: Api, request: Request) -> Response:
 def csi_volume(api: Api, request: Request) -> Response:
     request.require("csi-read-volume")
     volume = api.get("csi_volumes", *request.key, missing="volume not found")
-    claimed_by = {claim["AllocationID"] for claim in _claims(volume)}
+    claimed_by = {claim["AllocationID"] for claim in _volume_claims(volume)}
     stub = alloc_stub(request)
     rows = sorted((row for alloc_id in claimed_by for row in api.rows("allocs", ID=alloc_id)), key=itemgetter(POSITION))
     allocs = [stub(alloc) for alloc in api.table("allocs").decode(rows, alloc_fields(request))]

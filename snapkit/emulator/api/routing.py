@@ -85,13 +85,14 @@ _WITHOUT_NAME: Mapping[str, tuple[int, str]] = {
 }
 
 
-def _compiled(route: Route) -> re.Pattern[str]:
+def _compile_route(route: Route) -> re.Pattern[str]:
     return re.compile(re.sub(r"\{(\w+)(?::(\w+))?\}", lambda m: f"(?P<{m[1]}>{_CAPTURED[m[2]]})", route.pattern))
 
 
 #: The routes with their regular expressions, the most specific ones first.
 _COMPILED = [
-    (_compiled(route), route) for route in sorted(ROUTES, key=lambda route: route.pattern.endswith((":path}", ":job}")))
+    (_compile_route(route), route)
+    for route in sorted(ROUTES, key=lambda route: route.pattern.endswith((":path}", ":job}")))
 ]
 
 

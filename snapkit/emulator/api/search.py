@@ -36,7 +36,7 @@ _WITH_UUIDS = ("evals", "allocs", "deployment", "nodes")
 @route("/search", "PUT", "POST")
 def search(api: Api, request: Request) -> Response:
     """Find IDs by prefix."""
-    requested, namespace = _requested(request)
+    requested, namespace = _context_and_namespace(request)
     prefix = str(request.body.get("Prefix") or "")
     permitted = _permitted_namespaces(api, request.acl, requested, namespace)
     permitted = _require_permission(request.acl, requested, namespace, permitted)
@@ -86,7 +86,7 @@ _Matches = dict[str, list[Object]]  # such as {"tasks": [{"ID": "nginx", "Scope"
 @route("/search/fuzzy", "PUT", "POST")
 def fuzzy_search(api: Api, request: Request) -> Response:
     """Find names that contain a string. Like Nomad, this searches only the first objects of each context."""
-    requested, namespace = _requested(request)
+    requested, namespace = _context_and_namespace(request)
     text = str(request.body.get("Text") or "")
     permitted = _permitted_namespaces(api, request.acl, requested, namespace)
     if namespace != "*":  # for all namespaces, Nomad denies nothing, and filters the results by ACL
@@ -181,7 +181,7 @@ _CAPABILITIES: Mapping[str, Sequence[str]] = {
 }
 
 
-def _requested(request: Request) -> tuple[str, str]:
+def _context_and_namespace(request: Request) -> tuple[str, str]:
     """Return the context and the namespace that a request names. They can also be `all` and `*`."""
     namespace = request.query.get("namespace") or request.body.get("Namespace") or "default"
     return str(request.body.get("Context") or ""), str(namespace)

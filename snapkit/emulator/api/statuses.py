@@ -46,7 +46,7 @@ def job_statuses(api: Api, request: Request) -> Response:
     page = _page_of_jobs(api, request)
     # Nomad reads one job more than it returns, and the response's index includes it.
     jobs = [*page.rows, page.next_row] if page.next_row else page.rows
-    statuses = [api.cache.get(("status", job[POSITION]), partial(_status, api, job)) for job in jobs]
+    statuses = [api.cache.get(("status", job[POSITION]), partial(_job_status, api, job)) for job in jobs]
     index = max((status.last_change for status in statuses), default=0)
     body = [status.body for status in statuses[: len(page.rows)]]
     return Response(body, index, page.next_token, list_index=api.index("jobs"))
@@ -94,7 +94,7 @@ class _Status(NamedTuple):
     last_change: int  # the highest ModifyIndex of the job and of the objects in its status
 
 
-def _status(api: Api, row: Row) -> _Status:
+def _job_status(api: Api, row: Row) -> _Status:
     jobs, key = api.table("jobs"), (row["Namespace"], row["ID"])
     job = jobs.project(jobs.find(*key) or row, _JOB_PATHS)  # of duplicate records, the last one wins
     status = {name: job.get(name) for name in _JOB_FIELDS} | {

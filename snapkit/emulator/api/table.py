@@ -73,7 +73,7 @@ class Table:
         indexed = (*self.kind.key, *_INDEXED_FIELDS.get(name, ()))
         self.rows: list[Row] = []
         for position in range(len(self._records)):
-            row = self._project(position, indexed)
+            row = self._decode_paths(position, indexed)
             row[POSITION] = position
             self.rows.append(row)
 
@@ -81,16 +81,16 @@ class Table:
 
     def find(self, *key: str | int) -> Row | None:
         """Return the row with a key, or None. If the key occurs twice, the last record wins, as in a restore."""
-        rows = self._groups(self.kind.key).get(tuple(map(str, key)))
+        rows = self._rows_grouped_by(self.kind.key).get(tuple(map(str, key)))
         return rows[-1] if rows else None
 
     def where(self, **values: str) -> Sequence[Row]:
         """Return the rows whose indexed fields have these values, as in `where(NodeID="…")`."""
         if not values:
             return self.rows
-        return self._groups(tuple(values)).get(tuple(values.values()), ())
+        return self._rows_grouped_by(tuple(values)).get(tuple(values.values()), ())
 
-    def _groups(self, names: tuple[str, ...]) -> Mapping[tuple[str, ...], Sequence[Row]]:
+    def _rows_grouped_by(self, names: tuple[str, ...]) -> Mapping[tuple[str, ...], Sequence[Row]]:
         """Return the rows, grouped by the values of some fields."""
 
         def group() -> dict[tuple[str, ...], list[Row]]:
@@ -136,17 +136,17 @@ class Table:
 
         A path ends at strings, integers or booleans, and may pass through lists and maps, as `TaskGroups.Count` does.
         """
-        return self._project(row[POSITION], paths)
+        return self._decode_paths(row[POSITION], paths)
 
-    def _project(self, position: int, paths: tuple[str, ...]) -> Object:
+    def _decode_paths(self, position: int, paths: tuple[str, ...]) -> Object:
         try:
-            return _projection(self.kind.struct, paths)(self._records[position])
+            return _make_path_decoder(self.kind.struct, paths)(self._records[position])
         except MSGSPEC_ERRORS:  # invalid UTF-8, or a value of another type than in the schema
             return next(self.decode([{POSITION: position}], [path.partition(".")[0] for path in paths]))
 
 
 @cache
-def _projection(struct: str, paths: tuple[str, ...]) -> Callable[[memoryview], Object]:
+def _make_path_decoder(struct: str, paths: tuple[str, ...]) -> Callable[[memoryview], Object]:
     """Return a function that decodes some paths of a record."""
     return msgspec.msgpack.Decoder(_struct_type(struct, paths)).decode
 

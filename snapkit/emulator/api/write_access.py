@@ -55,13 +55,13 @@ def put_variable(api: Api, request: Request) -> Response:
         raise ApiError(400, f"{_RPC}variables are limited to 64KiB in total size")
     old = _current_variable(api, namespace, path)
     if cas not in (None, old["ModifyIndex"]):
-        return _conflict(api, request, old)
+        return _conflict_response(api, request, old)
     if (old.get("Lock") or {}).get("ID"):
-        return _conflict(api, request, {"Namespace": namespace, "Path": path})
+        return _conflict_response(api, request, {"Namespace": namespace, "Path": path})
     key_id, data = _encrypt(api, items)
     encrypted = {"KeyID": key_id, "Data": base64.b64encode(data).decode()}
     written = api.put("variables", {"CreateTime": api.now, **old, "ModifyTime": api.now, "Lock": None, **encrypted})
-    _add_to_quota(api, namespace, len(data) - _size(old))
+    _add_to_quota(api, namespace, len(data) - _variable_size(old))
     return api.write_response(variable_stub(written) | {"Items": items})
 
 
@@ -72,11 +72,11 @@ def delete_variable(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_variable(namespace, path, "destroy"))
     old = _current_variable(api, namespace, path)
     if cas not in (None, old["ModifyIndex"]):
-        return _conflict(api, request, old)
+        return _conflict_response(api, request, old)
     if old["ModifyIndex"]:
         api.delete("variables", namespace, path)
         if api.lookup("variables_quotas", namespace) is not None:
-            _add_to_quota(api, namespace, -_size(old))
+            _add_to_quota(api, namespace, -_variable_size(old))
     return api.write_response(status=204)
 
 
@@ -110,7 +110,7 @@ def _validate_path(path: str) -> None:
         raise ApiError(400, f'{_RPC}{message}"nomad" directory')
 
 
-def _conflict(api: Api, request: Request, current: Object) -> Response:
+def _conflict_response(api: Api, request: Request, current: Object) -> Response:
     """Return the response to a conflicting write. It includes the current items if the caller may read them."""
     body: dict[str, Any] = variable_stub(current) | {"Lock": None, "Items": None}
     if current.get("KeyID") and request.acl.allow_variable(current["Namespace"], current["Path"], "read"):
@@ -118,7 +118,7 @@ def _conflict(api: Api, request: Request, current: Object) -> Response:
     return Response(body, int(body["ModifyIndex"]), status=409, write=True)
 
 
-def _size(variable: Object) -> int:
+def _variable_size(variable: Object) -> int:
     return len(base64.b64decode(variable.get("Data", "")))
 
 
@@ -312,7 +312,7 @@ def put_auth_method(api: Api, request: Request) -> Response:
     submitted = _managed_object(request, "ACL auth-method name")
     name = submitted["Name"]
     old = api.lookup("acl_auth_methods", name) or {}
-    merged = _updated(old, submitted)
+    merged = _merge_submitted(old, submitted)
     merged["Config"] = {**(old.get("Config") or {}), **(submitted.get("Config") or {})}
     merged["TokenNameFormat"] = merged.get("TokenNameFormat") or "${auth_method_type}-${auth_method_name}"
     locality, kind = merged.get("TokenLocality", ""), merged.get("Type", "")
@@ -330,7 +330,7 @@ def put_auth_method(api: Api, request: Request) -> Response:
     return api.write_response(redact_auth_method(_put(api, "acl_auth_methods", merged)))
 
 
-def _updated(old: Object, submitted: Object) -> Object:
+def _merge_submitted(old: Object, submitted: Object) -> Object:
     """Return an object with the fields that were sent. Those that are missing or empty keep their old values."""
     return {**old, **{field: value for field, value in submitted.items() if value not in (None, "", 0)}}
 
@@ -344,7 +344,7 @@ def put_binding_rule(api: Api, request: Request) -> Response:
         old = api.get(
             "acl_binding_rules", submitted["ID"], missing=ApiError(400, f"cannot find binding rule {submitted['ID']}")
         )
-        submitted = _updated(old, submitted)
+        submitted = _merge_submitted(old, submitted)
         if submitted["AuthMethod"] != old["AuthMethod"]:
             raise ApiError(400, "cannot update auth method for binding rule, create a new rule instead")
     kind, name = str(submitted.get("BindType") or ""), str(submitted.get("BindName") or "")

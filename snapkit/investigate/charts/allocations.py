@@ -48,7 +48,7 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
     require_rows(most)
     with ExitStack() as stack:
         opened = enter_snapshot(stack, snapshot)
-        allocs = _allocations(opened)
+        allocs = _allocations_frame(opened)
         if job is not None:
             key = tuple(job.split("/", 1))
             if key not in set(zip(allocs["Namespace"], allocs["JobID"], strict=True)):  # a purged job can have some
@@ -61,17 +61,17 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
             )
         events = opened.table("task_events")
         taken = opened.meta.created
-        health = _health(opened, key)
+        health = _job_health(opened, key)
     name = short("/".join(key), 50)
     allocs = allocs[(allocs["Namespace"] == key[0]) & (allocs["JobID"] == key[1]) & allocs["CreateTime"].notna()]
     if allocs.empty:
         reason = f"{capitalized(health.label)}: {health.why}" if health else ""
         return empty_chart(f"{name} has no allocations", reason, allocs.reindex(columns=COLUMNS))
-    shown = _selected(allocs, most, taken)
+    shown = _select_allocations(allocs, most, taken)
     is_restart = (events["Type"] == "Restarting") & events["AllocID"].isin(shown.index)
     restarts = events[is_restart].dropna(subset="Time")
     is_unhealthy = health is not None and health.state in NOT_FINE
-    shown = shown.assign(Colour=[_colour(alloc, is_unhealthy) for alloc in shown.to_dict("records")])
+    shown = shown.assign(Colour=[_bar_colour(alloc, is_unhealthy) for alloc in shown.to_dict("records")])
     outage_start = None
     if health is not None and health.is_down and allocs["ClientStatus"].isin(CLIENT_TERMINAL).all():
         outage_start = allocs["FinishedAt"].fillna(allocs["ModifyTime"]).max()
@@ -99,10 +99,10 @@ def allocation_chart(snapshot: Source | Snapshot, job: str | None = None, *, mos
     notes = [capitalized(health.why)] if health is not None and is_unhealthy else ["Allocations over time"]
     if len(shown) < len(allocs):
         notes.append(f"Shown: the {most} worst or newest of {len(allocs):,}")
-    return canvas_chart(draw, _finding(name, health, allocs), ". ".join(notes), shown[COLUMNS])
+    return canvas_chart(draw, _chart_title(name, health, allocs), ". ".join(notes), shown[COLUMNS])
 
 
-def _allocations(snapshot: Snapshot) -> pd.DataFrame:
+def _allocations_frame(snapshot: Snapshot) -> pd.DataFrame:
     """Return all allocations by ID, with their job's version and the outcome of their tasks."""
     columns = ["Namespace", "JobID", "Name", "NodeName", "ClientStatus", "CreateTime", "ModifyTime", "Job.Version"]
     allocs = snapshot.table("allocs", columns)
@@ -122,23 +122,23 @@ def _least_stable_job(allocs: pd.DataFrame) -> tuple[str, ...]:
     return tuple(map(str, jobs.sort_values(["sum", "size"], kind="stable").index[-1]))
 
 
-def _health(snapshot: Snapshot, key: tuple[str, ...]) -> JobHealth | None:
+def _job_health(snapshot: Snapshot, key: tuple[str, ...]) -> JobHealth | None:
     """Return the health of a job. None: the job was purged, or a damaged record hides its health."""
     with suppress(SnapshotError):
         for job in read(snapshot, "jobs", Job):
             if job.key == key:
-                return ClusterHealth(snapshot).health_of([job, *_runs(snapshot, job)])[job.key]
+                return ClusterHealth(snapshot).health_of([job, *_child_jobs(snapshot, job)])[job.key]
     return None
 
 
-def _runs(snapshot: Snapshot, parent: Job) -> list[Job]:
+def _child_jobs(snapshot: Snapshot, parent: Job) -> list[Job]:
     """Return the runs of a periodic or parameterized job, which determine its health."""
     if not parent.is_parent:
         return []
     return [job for job in read(snapshot, "jobs", Job) if (job.Namespace, job.ParentID) == parent.key]
 
 
-def _selected(allocs: pd.DataFrame, most: int, taken: pd.Timestamp | None) -> pd.DataFrame:
+def _select_allocations(allocs: pd.DataFrame, most: int, taken: pd.Timestamp | None) -> pd.DataFrame:
     """Return the allocations that get a row, in their order, with the column End."""
     allocs = allocs.sort_values(["Failures", "CreateTime"], kind="stable").tail(most)
     allocs = allocs.sort_values(["Name", "CreateTime"], kind="stable")
@@ -147,7 +147,7 @@ def _selected(allocs: pd.DataFrame, most: int, taken: pd.Timestamp | None) -> pd
     return allocs.assign(End=ends.fillna(allocs["CreateTime"]))
 
 
-def _colour(alloc: Any, job_is_unhealthy: bool) -> str:
+def _bar_colour(alloc: Any, job_is_unhealthy: bool) -> str:
     """Return the colour of a bar. That of a failed allocation is not red, because it may have worked until its end."""
     if alloc["ClientStatus"] in CLIENT_TERMINAL:
         return "rule"
@@ -156,7 +156,7 @@ def _colour(alloc: Any, job_is_unhealthy: bool) -> str:
     return "impaired" if alloc["Restarts"] and job_is_unhealthy else "healthy"
 
 
-def _finding(name: str, health: JobHealth | None, allocs: pd.DataFrame) -> str:
+def _chart_title(name: str, health: JobHealth | None, allocs: pd.DataFrame) -> str:
     """Return `shop/web is degraded: 2 of 5 allocations failed, and 3 are running`."""
     lead = name
     if health is not None:
@@ -181,9 +181,9 @@ def _finding(name: str, health: JobHealth | None, allocs: pd.DataFrame) -> str:
 
 def _draw_rows(canvas: Canvas, allocs: pd.DataFrame, restarts: pd.DataFrame, taken: pd.Timestamp | None) -> TimePlot:
     records = allocs.to_dict("records")
-    name_width = LABEL.widest(map(_name, records), 280)
+    name_width = LABEL.widest(map(_alloc_label, records), 280)
     status_width = SMALL.bold.widest(allocs["ClientStatus"], 80) + 8
-    details_width = SMALL.widest(map(_details, records), 240)
+    details_width = SMALL.widest(map(_alloc_details, records), 240)
     status_left = RIGHT - details_width - status_width
     top = canvas.top + NAMES_HEIGHT
     columns = (allocs["CreateTime"], allocs["End"], restarts["Time"])
@@ -195,10 +195,10 @@ def _draw_rows(canvas: Canvas, allocs: pd.DataFrame, restarts: pd.DataFrame, tak
         y = top + ROW * (row + 0.5)
         has_failed = alloc["ClientStatus"] in FAILED
         _draw_bar(plot, y, alloc, restarts["Time"][restarts["AllocID"] == id])
-        canvas.text(LEFT, y, LABEL.fit(_name(alloc), name_width), "ink", LABEL)
+        canvas.text(LEFT, y, LABEL.fit(_alloc_label(alloc), name_width), "ink", LABEL)
         colour, font = ("down", SMALL.bold) if has_failed else ("ink", SMALL)
         canvas.text(status_left, y, font.fit(alloc["ClientStatus"], status_width), colour, font)
-        canvas.text(status_left + status_width, y, SMALL.fit(_details(alloc), details_width), "soft")
+        canvas.text(status_left + status_width, y, SMALL.fit(_alloc_details(alloc), details_width), "soft")
     return plot
 
 
@@ -217,13 +217,13 @@ def _draw_bar(plot: TimePlot, y: float, alloc: Any, restart_times: pd.Series[Any
         axes.plot(end, y, "X", color=PAINT["down"], markeredgecolor=PAINT["paper"], markersize=12, clip_on=False)
 
 
-def _name(alloc: Any) -> str:
+def _alloc_label(alloc: Any) -> str:
     """Return `front[0] on client2`."""
     name = alloc["Name"].removeprefix(f"{alloc['JobID']}.")
     return f"{short(name, 20)} on {short(alloc['NodeName'], 20) or '?'}"
 
 
-def _details(alloc: Any) -> str:
+def _alloc_details(alloc: Any) -> str:
     """Return `v2, exit code 137, 2 restarts`."""
     parts = [f"v{alloc['Job.Version']}"]
     if pd.notna(alloc["ExitCode"]) and alloc["ExitCode"]:

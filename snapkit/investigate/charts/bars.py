@@ -55,7 +55,7 @@ def bar_chart(values: pd.Series[Any], title: str = "") -> Chart:
             canvas.text(end + 8, y, texts[row], "ink", LABEL.bold if is_longest[row] else LABEL)
         return bottom
 
-    finding = _finding(labels, numbers, np.flatnonzero(is_longest).tolist())
+    finding = _chart_title(labels, numbers, np.flatnonzero(is_longest).tolist())
     if title:
         return canvas_chart(draw, title, finding, data)
     return canvas_chart(draw, finding, "" if values.name is None else label_text(values.name), data)
@@ -79,7 +79,7 @@ def label_text(label: Any) -> str:
     return short("/".join(known), 60) or "no job"
 
 
-def _finding(labels: Sequence[str], numbers: Any, longest: Sequence[int]) -> str:
+def _chart_title(labels: Sequence[str], numbers: Any, longest: Sequence[int]) -> str:
     """Return which bar is the longest."""
     if not longest:
         return "No value is a finite number"

@@ -44,10 +44,10 @@ def capacity_chart(snapshot: Source | Snapshot, *, most: int = 20) -> Chart:
     """
     require_rows(most)
     with ExitStack() as stack:
-        nodes = _nodes(enter_snapshot(stack, snapshot))
+        nodes = _nodes_frame(enter_snapshot(stack, snapshot))
     is_down = nodes["Status"] == "down"  # a down node has no capacity
     present = nodes[~is_down]
-    rows = _rows(present, most)
+    rows = _chart_rows(present, most)
     if rows.empty:
         return empty_chart(TITLE, "All nodes are down." if len(nodes) else "The cluster has no nodes.", rows)
 
@@ -67,10 +67,10 @@ def capacity_chart(snapshot: Source | Snapshot, *, most: int = 20) -> Chart:
             keys.append(Key("allocated on a node that accepts no work", "rule"))
         return canvas.legend(top + ROW * len(rows), keys)
 
-    return canvas_chart(draw, _finding(present), _subtitle(nodes[is_down]), rows)
+    return canvas_chart(draw, _chart_title(present), _chart_subtitle(nodes[is_down]), rows)
 
 
-def _finding(nodes: pd.DataFrame) -> str:
+def _chart_title(nodes: pd.DataFrame) -> str:
     """Return how many of the nodes that accept work are nearly full, or else how full the fullest is."""
     usable = nodes[nodes["Schedulable"]]
     if usable.empty:
@@ -78,7 +78,7 @@ def _finding(nodes: pd.DataFrame) -> str:
     shares = {}
     for resource in RESOURCES:
         amounts = usable[[f"Allocated{resource.column}", f"Total{resource.column}"]].to_numpy(float)
-        shares[resource.name] = [_share(allocated, total) for allocated, total in amounts]
+        shares[resource.name] = [_allocated_fraction(allocated, total) for allocated, total in amounts]
     full = int((usable["Share"] >= FULL).sum())
     if full > 1:
         scarce = " or ".join(name for name in shares if max(shares[name]) >= FULL)
@@ -91,7 +91,7 @@ def _finding(nodes: pd.DataFrame) -> str:
     return f"The fullest {noun}, {fullest['Name']}, has {fullest['Share']:.0%} of its {scarcest} allocated"
 
 
-def _subtitle(down: pd.DataFrame) -> str:
+def _chart_subtitle(down: pd.DataFrame) -> str:
     if down.empty:
         return TITLE
     names = sorted(short(name) for name in down["NodeName"])
@@ -100,11 +100,11 @@ def _subtitle(down: pd.DataFrame) -> str:
     return f"{TITLE}. Without {counted(len(names), 'node')} that are down: {listed(names, 3)}"
 
 
-def _share(allocated: float, total: float) -> float:
+def _allocated_fraction(allocated: float, total: float) -> float:
     return allocated / total if total > 0 else 0
 
 
-def _nodes(snapshot: Snapshot) -> pd.DataFrame:
+def _nodes_frame(snapshot: Snapshot) -> pd.DataFrame:
     """Return `node_resources` with the label and the total amounts of each node, the fullest node first."""
     nodes = snapshot.table("node_resources")
     is_draining = snapshot.table("nodes", ["DrainStrategy"])["DrainStrategy"].notna().to_numpy()
@@ -124,7 +124,7 @@ def _nodes(snapshot: Snapshot) -> pd.DataFrame:
     return nodes.assign(Share=fullest).sort_values(["Share", "Name"], ascending=[False, True])
 
 
-def _rows(nodes: pd.DataFrame, most: int) -> pd.DataFrame:
+def _chart_rows(nodes: pd.DataFrame, most: int) -> pd.DataFrame:
     """Return a row for each of the first nodes, and sums of the others. Those that accept no work have their own."""
     summed = ["Nodes", *(kind + resource.column for resource in RESOURCES for kind in ("Allocated", "Total"))]
     rows, others = [nodes.iloc[:most]], nodes.iloc[most:]
@@ -150,7 +150,7 @@ def _draw_bars(canvas: Canvas, rows: pd.DataFrame, resource: Resource, area: tup
     amounts = rows[[f"Allocated{resource.column}", f"Total{resource.column}"]].to_numpy(float) / resource.divisor
     for row, (allocated, total) in enumerate(amounts):
         y = top + ROW * (row + 0.5)
-        share = _share(allocated, total)
+        share = _allocated_fraction(allocated, total)
         bar, ink = ("impaired", "impaired-text") if share >= FULL else ("faint", "ink")
         if rows["Schedulable"][row]:
             axes.barh(y, 1, CHIP, color=PAINT["wash"])

@@ -80,7 +80,7 @@ class Chart:
         Raises:
             SnapshotError: matplotlib is not installed.
         """
-        with _styled():
+        with _chart_style():
             self._figure = self._current_figure()
             self._without_font = add_fallbacks(self._figure)
         self._warn_about_fonts(stacklevel=3)
@@ -94,7 +94,7 @@ class Chart:
 
     def _repr_mimebundle_(self, include: object = None, exclude: object = None) -> dict[str, str | bytes]:
         """Return all formats from one figure. IPython would otherwise draw it for each of them."""
-        with _styled():
+        with _chart_style():
             figure = self._current_figure()
         svg = self._svg_image(figure)  # first, because the PNG adds this machine's fonts to the figure
         return {"text/html": self._img_element(svg), "image/svg+xml": svg, "image/png": self._png_image(figure)}
@@ -123,7 +123,7 @@ class Chart:
 
     def _png_image(self, figure: Figure | None = None) -> bytes:
         """Return the chart as PNG, for viewers that show neither HTML nor SVG."""
-        rendered = self._rendered("png", figure, dpi=PIXELS_PER_INCH)
+        rendered = self._render_image("png", figure, dpi=PIXELS_PER_INCH)
         from PIL import Image  # it comes with matplotlib
 
         file = BytesIO()  # with a palette, it takes a third of the space in a notebook
@@ -154,7 +154,7 @@ class Chart:
         suffix = Path(path).suffix.lower()
         if suffix not in IMAGE_SUFFIXES:
             raise SnapshotError("Unsupported image format.", str(path), "Use the extension .svg or .png.")
-        rendered = self._rendered(suffix.removeprefix("."))
+        rendered = self._render_image(suffix.removeprefix("."))
         with atomic(path, overwrite) as file:
             file.write(rendered)
         if suffix == ".png":
@@ -171,14 +171,14 @@ class Chart:
 
     def _svg_for_browser(self, figure: Figure | None = None) -> str:
         """Return the SVG with the fonts of the page around it."""
-        svg = self._rendered("svg", figure).decode("utf-8")
+        svg = self._render_image("svg", figure).decode("utf-8")
         families = ",".join(f"'{family}'" for family in theme.SANS)
         return _FAMILY.sub(f"{families},sans-serif", svg)
 
-    def _rendered(self, image_format: str, figure: Figure | None = None, dpi: int = FILE_DPI) -> bytes:
+    def _render_image(self, image_format: str, figure: Figure | None = None, dpi: int = FILE_DPI) -> bytes:
         file = BytesIO()
         metadata = {"Date": None, "Creator": None} if image_format == "svg" else {"Software": None}
-        with _styled():
+        with _chart_style():
             if figure is None:
                 figure = self._current_figure()
             if image_format == "png":  # The viewer of an SVG has its own fallbacks.
@@ -226,7 +226,7 @@ def require_rows(limit: int) -> None:
 
 
 @contextmanager
-def _styled() -> Iterator[None]:
+def _chart_style() -> Iterator[None]:
     with requires("A chart", "matplotlib"):
         import matplotlib as mpl
 

@@ -37,21 +37,21 @@ def add_fallbacks(figure: Figure) -> frozenset[str]:
             lacking[text] = absent
     if not lacking:
         return frozenset()
-    fallbacks = _fallbacks(frozenset().union(*lacking.values()))
+    fallbacks = _find_fallback_fonts(frozenset().union(*lacking.values()))
     for text in lacking:
         text.set_fontfamily(list(dict.fromkeys([*text.get_fontfamily(), *fallbacks.families])))
     return fallbacks.missing
 
 
 @lru_cache(maxsize=32)
-def _fallbacks(characters: frozenset[str]) -> Fallbacks:
+def _find_fallback_fonts(characters: frozenset[str]) -> Fallbacks:
     """Search the system's fonts. matplotlib's own list lacks those that were installed after its first use."""
     from matplotlib.font_manager import findSystemFonts, fontManager
     from matplotlib.ft2font import FT2Font
 
     families = []
     missing = set(characters)
-    for path in sorted(findSystemFonts(), key=_preference):
+    for path in sorted(findSystemFonts(), key=_font_sort_key):
         with suppress(OSError, RuntimeError, ValueError):  # a damaged font, or one with only bitmaps
             font = FT2Font(path)
             found = {character for character in missing if font.get_char_index(ord(character))}
@@ -70,7 +70,7 @@ def _fallbacks(characters: frozenset[str]) -> Fallbacks:
     return Fallbacks(tuple(families), frozenset(missing))
 
 
-def _preference(path: str) -> tuple[bool, bool, str]:
+def _font_sort_key(path: str) -> tuple[bool, bool, str]:
     """Sort regular fonts without serifs first."""
     name = path.lower()
     is_styled = any(style in name for style in ("bold", "black", "light", "thin", "medium", "italic", "oblique"))

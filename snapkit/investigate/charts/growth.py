@@ -53,7 +53,7 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
     if not isinstance(values, pd.DataFrame):
         message = f"growth_chart() does not support the type {type(values).__name__}."
         raise SnapshotError(message, advice=_ADVICE)
-    times, lines = _lines(values)
+    times, lines = _times_and_curves(values)
     if not lines:
         return empty_chart(title or "No lines", "There is no data.", values)
     labelled = lines[:MAX_LABELS]
@@ -79,7 +79,7 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
         _label_lines(canvas, plot, labelled)
         return bottom + AXIS_HEIGHT
 
-    finding = _finding(lines, len(times))
+    finding = _chart_title(lines, len(times))
     notes = [finding] if title else []
     if not title and values.columns.name is not None:
         notes.append(label_text(values.columns.name))
@@ -88,7 +88,7 @@ def growth_chart(values: pd.DataFrame, title: str = "") -> Chart:
     return canvas_chart(draw, title or finding, ". ".join(notes), values)
 
 
-def _lines(values: pd.DataFrame) -> tuple[Any, list[Curve]]:
+def _times_and_curves(values: pd.DataFrame) -> tuple[Any, list[Curve]]:
     """Return the times in order, and a line for each column that has a number. The largest change is first."""
     import pandas as pd
 
@@ -111,7 +111,7 @@ def _lines(values: pd.DataFrame) -> tuple[Any, list[Curve]]:
     return times, sorted(lines, key=lambda line: -abs(line.change))
 
 
-def _finding(lines: Sequence[Curve], times: int) -> str:
+def _chart_title(lines: Sequence[Curve], times: int) -> str:
     line = lines[0]
     if times == 1:
         return "One point in time shows no growth"

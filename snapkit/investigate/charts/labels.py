@@ -28,7 +28,7 @@ class Font(NamedTuple):
 
     def width(self, text: str) -> float:
         """Return the width of one line."""
-        return self.size * sum(_advance(character, self.is_bold) for character in text)
+        return self.size * sum(_character_width(character, self.is_bold) for character in text)
 
     def widest(self, texts: Iterable[str], limit: float) -> float:
         """Return the width of a column for some texts, but at most `limit`."""
@@ -57,7 +57,7 @@ class Font(NamedTuple):
 
 
 @lru_cache(maxsize=4096)
-def _advance(character: str, is_bold: bool) -> float:
+def _character_width(character: str, is_bold: bool) -> float:
     """Return the width of a character, as a share of the font size."""
     from matplotlib.font_manager import FontProperties
     from matplotlib.textpath import text_to_path

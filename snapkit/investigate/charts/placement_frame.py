@@ -47,20 +47,20 @@ def placement_frame(workload: ClusterHealth, limit: int) -> pd.DataFrame:
         elif alloc.ClientStatus in ("failed", "lost", "unknown") and job in unhealthy:
             failed[job, alloc.NodeID] += 1
     placed = {job for job, _ in (*running, *failed)}
-    row_of, rows = _rows(workload, unhealthy & placed, running, limit)
-    _, unplaced = _rows(workload, unhealthy - placed, {}, len(unhealthy))
+    row_of, rows = _assign_job_rows(workload, unhealthy & placed, running, limit)
+    _, unplaced = _assign_job_rows(workload, unhealthy - placed, {}, len(unhealthy))
     if not rows:
-        return _data(unplaced, [], Counter(), Counter())
+        return _cells_frame(unplaced, [], Counter(), Counter())
     column_of, columns = node_columns(workload, {node for _, node in (*running, *failed)})
     cells: Cells = Counter()
     crosses: Cells = Counter()
     for counts, by_node in ((cells, running), (crosses, failed)):
         for (job, node), count in by_node.items():
             counts[row_of[job], column_of[node]] += count
-    return _data([*rows, *unplaced], columns, cells, crosses)
+    return _cells_frame([*rows, *unplaced], columns, cells, crosses)
 
 
-def _data(rows: list[Label], columns: list[Column], running: Cells, failed: Cells) -> pd.DataFrame:
+def _cells_frame(rows: list[Label], columns: list[Column], running: Cells, failed: Cells) -> pd.DataFrame:
     """Return a row for each cell, and for each job that has none."""
     data: list[tuple[Any, ...]] = []
     for row, job in enumerate(rows):
@@ -73,7 +73,7 @@ def _data(rows: list[Label], columns: list[Column], running: Cells, failed: Cell
     return typed_frame(COLUMNS, data)
 
 
-def _rows(
+def _assign_job_rows(
     workload: ClusterHealth, unhealthy: set[JobKey], running: Mapping[tuple[JobKey, str], int], limit: int
 ) -> tuple[dict[JobKey, int], list[Label]]:
     """Return the row of each job, and the labels of the rows."""

@@ -35,7 +35,7 @@ def placement_rows(workload: ClusterHealth, limit: int) -> list[PlacementRow]:
     health = workload.jobs
     unhealthy = {key for key, job in health.items() if job.state in NOT_FINE}
     unhealthy -= {key for key in unhealthy if (key[0], health[key].parent) in unhealthy}  # the parent's row shows it
-    allocations = _allocations(workload, unhealthy)
+    allocations = _count_allocations(workload, unhealthy)
 
     def order(key: JobKey) -> tuple[object, ...]:
         job = health[key]
@@ -51,12 +51,12 @@ def placement_rows(workload: ClusterHealth, limit: int) -> list[PlacementRow]:
     rows = []
     for key in keys[:limit]:
         job = health[key]
-        tone, word = _state(job)
+        tone, word = _tone_and_label(job)
         rows.append(PlacementRow("/".join(key), tone, word, job.why if key in unhealthy else "", allocations[key]))
-    return rows + _sums(keys[limit:], health, allocations)
+    return rows + _summary_rows(keys[limit:], health, allocations)
 
 
-def _state(job: JobHealth) -> tuple[str, str]:
+def _tone_and_label(job: JobHealth) -> tuple[str, str]:
     """Return the tone and the word of a job. One that is deploying has not proved healthy yet."""
     tone, word = tone_of(job.state, job.is_down)
     return ("deploying" if word == "deploying" else tone), word
@@ -73,7 +73,7 @@ def _is_failing(alloc: Alloc, job: JobHealth) -> bool:
     return bool(states) and "running" not in states
 
 
-def _allocations(workload: ClusterHealth, unhealthy: set[JobKey]) -> dict[JobKey, Allocations]:
+def _count_allocations(workload: ClusterHealth, unhealthy: set[JobKey]) -> dict[JobKey, Allocations]:
     """Count the allocations of each job. Those of a run count for its parent, unless the run is in `unhealthy`."""
     health = workload.jobs
     counts: dict[JobKey, Allocations] = defaultdict(Counter)
@@ -94,13 +94,13 @@ def _allocations(workload: ClusterHealth, unhealthy: set[JobKey]) -> dict[JobKey
     return counts
 
 
-def _sums(
+def _summary_rows(
     keys: Sequence[JobKey], health: Mapping[JobKey, JobHealth], allocations: Mapping[JobKey, Allocations]
 ) -> list[PlacementRow]:
     words: dict[str, Counter[str]] = defaultdict(Counter)
     totals: dict[str, Allocations] = defaultdict(Counter)
     for key in keys:
-        tone, word = _state(health[key])
+        tone, word = _tone_and_label(health[key])
         group = "healthy" if tone == "idle" else tone
         words[group][word] += 1
         totals[group].update(allocations[key])

@@ -45,7 +45,7 @@ WORDS = {"acl": "ACL", "csi": "CSI", "alloc": "allocation", "eval": "evaluation"
 class TimelineRow(NamedTuple):
     name: str
     colour: str
-    events: pd.DataFrame  # with the columns of `_periods()`
+    events: pd.DataFrame  # with the columns of `_periods_frame()`
 
 
 def timeline_chart(events: pd.DataFrame, title: str = DEFAULT_TITLE) -> Chart:
@@ -61,14 +61,14 @@ def timeline_chart(events: pd.DataFrame, title: str = DEFAULT_TITLE) -> Chart:
     if not hasattr(events, "reset_index"):
         message = f"timeline_chart() does not support the type {type(events).__name__}."
         raise SnapshotError(message, advice="Pass the result of snapkit.timeline(FILE, ...).")
-    shown = _selected(events.reset_index(drop=True))
-    snapshots = _snapshots(shown)
-    periods = _periods(shown[shown["Kind"] != SNAPSHOT])
+    shown = _select_dated_events(events.reset_index(drop=True))
+    snapshots = _snapshot_times(shown)
+    periods = _periods_frame(shown[shown["Kind"] != SNAPSHOT])
     if periods.empty:
         return empty_chart(title, "There are no events with a time.", shown)
     first, last = _time_range(periods, snapshots)
     drawn = periods[periods["Earliest"] <= last]
-    rows = _rows(drawn)
+    rows = _chart_rows(drawn)
 
     def draw(canvas: Canvas) -> float:
         top = canvas.top + NAMES_HEIGHT
@@ -79,9 +79,9 @@ def timeline_chart(events: pd.DataFrame, title: str = DEFAULT_TITLE) -> Chart:
         for number, row in enumerate(rows):
             _draw_row(canvas, plot, top + ROW * (number + 0.5), row, name_width)
         plot.mark_snapshots(snapshots)
-        return canvas.legend(bottom + AXIS_HEIGHT, _legend(rows, drawn))
+        return canvas.legend(bottom + AXIS_HEIGHT, _legend_keys(rows, drawn))
 
-    finding = _finding(rows, drawn, snapshots)
+    finding = _chart_title(rows, drawn, snapshots)
     has_own_title = title not in ("", DEFAULT_TITLE)
     subtitle = finding if has_own_title else DEFAULT_TITLE
     if len(drawn) < len(periods):
@@ -89,7 +89,7 @@ def timeline_chart(events: pd.DataFrame, title: str = DEFAULT_TITLE) -> Chart:
     return canvas_chart(draw, title if has_own_title else finding, subtitle, shown)
 
 
-def _selected(events: pd.DataFrame) -> pd.DataFrame:
+def _select_dated_events(events: pd.DataFrame) -> pd.DataFrame:
     """Return the events that have a time. With several snapshots, only those between the first and the last one."""
     has_period = events["TimeEarliest"].notna() & events["TimeLatest"].notna()
     dated = events[has_period | events["Time"].notna()]
@@ -100,27 +100,27 @@ def _selected(events: pd.DataFrame) -> pd.DataFrame:
     return dated[is_between]
 
 
-def _snapshots(events: pd.DataFrame) -> list[tuple[int, str]]:
+def _snapshot_times(events: pd.DataFrame) -> list[tuple[int, str]]:
     """Return the time and the name of each snapshot, the oldest first."""
     taken = events[(events["Kind"] == SNAPSHOT) & events["Time"].notna()]
     names = ["snapshot"] * len(taken)
     if "Key" in taken:
         names = [snapshot_name(key if isinstance(key, str) else key_text(key)) for key in taken["Key"]]
-    return sorted(zip(_nanoseconds(taken["Time"]).tolist(), names, strict=True))
+    return sorted(zip(_to_nanoseconds(taken["Time"]).tolist(), names, strict=True))
 
 
-def _periods(events: pd.DataFrame) -> pd.DataFrame:
+def _periods_frame(events: pd.DataFrame) -> pd.DataFrame:
     """Return the columns Kind, IsExact, Earliest and Latest. The last two are in Unix nanoseconds."""
     is_exact = events["Time"].notna()
     return events[["Kind"]].assign(
         Kind=events["Kind"].astype(object).fillna("").map(str),
         IsExact=is_exact,
-        Earliest=_nanoseconds(events["Time"].where(is_exact, events["TimeEarliest"])),
-        Latest=_nanoseconds(events["Time"].where(is_exact, events["TimeLatest"])),
+        Earliest=_to_nanoseconds(events["Time"].where(is_exact, events["TimeEarliest"])),
+        Latest=_to_nanoseconds(events["Time"].where(is_exact, events["TimeLatest"])),
     )
 
 
-def _nanoseconds(times: pd.Series[Any]) -> pd.Series[int]:
+def _to_nanoseconds(times: pd.Series[Any]) -> pd.Series[int]:
     import pandas as pd
 
     return pd.to_datetime(times, utc=True).dt.as_unit("ns").astype("int64")
@@ -140,8 +140,8 @@ def _time_range(periods: pd.DataFrame, snapshots: Sequence[tuple[int, str]]) -> 
     return first, max(int(periods["Latest"][is_near].max()), taken)
 
 
-def _rows(events: pd.DataFrame) -> list[TimelineRow]:
-    subject_of = {kind: _subject(kind) for kind in events["Kind"].unique()}
+def _chart_rows(events: pd.DataFrame) -> list[TimelineRow]:
+    subject_of = {kind: _subject_for_kind(kind) for kind in events["Kind"].unique()}
     rows = []
     for subject in SUBJECTS:
         kinds = sorted(kind for kind in subject_of if subject_of[kind] is subject)
@@ -152,7 +152,7 @@ def _rows(events: pd.DataFrame) -> list[TimelineRow]:
     return rows
 
 
-def _subject(kind: str) -> Subject:
+def _subject_for_kind(kind: str) -> Subject:
     return next(subject for subject in SUBJECTS if kind.startswith(subject.prefixes))
 
 
@@ -163,7 +163,7 @@ def _in_words(kind: str) -> str:
     return capitalized(" ".join(words)) or "Other"
 
 
-def _finding(rows: Sequence[TimelineRow], events: pd.DataFrame, snapshots: Sequence[tuple[int, str]]) -> str:
+def _chart_title(rows: Sequence[TimelineRow], events: pd.DataFrame, snapshots: Sequence[tuple[int, str]]) -> str:
     """Return the period between two snapshots that has the most events, or else the row that has."""
     total = counted(len(events), "event")
     by_period = []
@@ -191,7 +191,7 @@ def _draw_row(canvas: Canvas, plot: TimePlot, y: float, row: TimelineRow, name_w
     canvas.text(RIGHT, y, f"{len(row.events):,}", "ink", SMALL, "right")
 
 
-def _legend(rows: Sequence[TimelineRow], events: pd.DataFrame) -> list[Key]:
+def _legend_keys(rows: Sequence[TimelineRow], events: pd.DataFrame) -> list[Key]:
     keys = []
     if events["IsExact"].any():
         keys.append(Key("exact time (larger: more events)", "faint", "o"))

@@ -78,14 +78,14 @@ def token_chart(
     with ExitStack() as stack:
         opened = enter_kept_series(stack, snapshots)
         opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
-        marks, undated = _marks(opened, enter_log(stack, log, opened), found)
+        marks, undated = _action_marks(opened, enter_log(stack, log, opened), found)
         metas = [snapshot.meta for snapshot in opened]
     taken = [(meta.created.value, snapshot_name(meta.source)) for meta in metas if meta.created is not None]
     subtitle = f"{TITLE} (without {counted(undated, 'action')} at an unknown time)" if undated else TITLE
     data = typed_frame(COLUMNS, [(*mark[:4], mark.finding or None, mark.severity or None) for mark in marks])
     if not marks:
         return empty_chart(subtitle, "The snapshots show no action by a user.", data)
-    rows = list(_rows(marks, most))
+    rows = list(_chart_rows(marks, most))
 
     def draw(canvas: Canvas) -> float:
         times = [time for mark in marks for time in (mark.earliest, mark.latest)] + [time for time, _ in taken]
@@ -98,12 +98,12 @@ def token_chart(
             _draw_label(canvas, y, row, text_width)
             _draw_marks(canvas, plot, y, row.marks)
         plot.mark_snapshots(taken)
-        return canvas.legend(plot.bottom + AXIS_HEIGHT, _legend(marks))
+        return canvas.legend(plot.bottom + AXIS_HEIGHT, _legend_keys(marks))
 
-    return canvas_chart(draw, _finding(marks), subtitle, data)
+    return canvas_chart(draw, _chart_title(marks), subtitle, data)
 
 
-def _finding(marks: Sequence[ActionMark]) -> str:
+def _chart_title(marks: Sequence[ActionMark]) -> str:
     """Return how many actions need a review, and the token of the most urgent one that has a token."""
     total = counted(len(marks), "action")
     suspicious = [mark for mark in marks if mark.severity in ("error", "warning")]
@@ -120,17 +120,17 @@ def _finding(marks: Sequence[ActionMark]) -> str:
     return f"{lead}, {counts[lane]:,} by {short(lane)}"
 
 
-def _marks(snapshots: KeptSeries, log: Log | None, found: Triage | None) -> tuple[list[ActionMark], int]:
+def _action_marks(snapshots: KeptSeries, log: Log | None, found: Triage | None) -> tuple[list[ActionMark], int]:
     """Return the user actions in chronological order, and the number omitted because their time is unknown."""
     between = find_actions_between(snapshots, log)
-    actions = {_identity(action): action for action in between if action.action not in BY_NOMAD}
+    actions = {_action_key(action): action for action in between if action.action not in BY_NOMAD}
     findings: dict[tuple[object, ...], tuple[int, str]] = {}
     if found is None and (snapshots or log is None):
         found = triage(snapshots, log=log)
     for number, finding in enumerate(() if found is None else found.finding_list, 1):
         for action in finding.actions:
-            actions.setdefault(_identity(action), action)
-            findings.setdefault(_identity(action), (number, finding.severity))
+            actions.setdefault(_action_key(action), action)
+            findings.setdefault(_action_key(action), (number, finding.severity))
     tokens = told_apart(names_of_tokens(snapshots, log))
     windows = ActionTimes(snapshots).windows(list(actions.values()))
     marks = []
@@ -142,17 +142,17 @@ def _marks(snapshots: KeptSeries, log: Log | None, found: Triage | None) -> tupl
     return sorted(marks, key=lambda mark: (mark.latest, mark.earliest)), len(actions) - len(marks)
 
 
-def _identity(action: Action) -> tuple[object, ...]:
+def _action_key(action: Action) -> tuple[object, ...]:
     return action.table, action.key, action.latest_index
 
 
-def _rows(marks: Sequence[ActionMark], limit: int) -> Iterator[TokenRow]:
+def _chart_rows(marks: Sequence[ActionMark], limit: int) -> Iterator[TokenRow]:
     """Yield the rows of each lane: its heading, and one for each important action."""
     labelled = set(marks)
     if len(marks) > limit:
         in_findings = [mark for mark in marks if mark.finding]
         labelled = set(sorted(in_findings, key=lambda mark: mark.finding)[:limit])
-    for lane, of_lane in _lanes(marks).items():
+    for lane, of_lane in _marks_by_token(marks).items():
         own_rows = [mark for mark in of_lane if mark in labelled]
         others = [mark for mark in of_lane if mark not in labelled]
         text = counted(len(others), "other action" if own_rows else "action") if others else ""
@@ -163,7 +163,7 @@ def _rows(marks: Sequence[ActionMark], limit: int) -> Iterator[TokenRow]:
             yield TokenRow(lane, _UUID.sub(r"\1", mark.text), [mark])
 
 
-def _lanes(marks: Sequence[ActionMark]) -> Mapping[str, Sequence[ActionMark]]:
+def _marks_by_token(marks: Sequence[ActionMark]) -> Mapping[str, Sequence[ActionMark]]:
     """Return the actions of each token: first the tokens with the most urgent findings, then the busiest."""
     by_token: dict[str, list[ActionMark]] = defaultdict(list)
     for mark in marks:
@@ -207,7 +207,7 @@ def _draw_marks(canvas: Canvas, plot: TimePlot, y: float, marks: Sequence[Action
         plot.dots(y, exact, colour, is_filled="warning" not in severities)
 
 
-def _legend(marks: Sequence[ActionMark]) -> list[Key]:
+def _legend_keys(marks: Sequence[ActionMark]) -> list[Key]:
     keys = []
     for severity in SEVERITIES:
         if any(mark.severity == severity for mark in marks):

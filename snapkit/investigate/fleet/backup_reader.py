@@ -63,21 +63,21 @@ def read_backup(task: Task) -> Reading:
         try:
             reading = _read_verified(task, location) or _read(task, location)
         except SnapshotError as error:
-            reading = _failed(task, error)
+            reading = _failed_reading(task, error)
         except MemoryError as error:
             error.__traceback__ = None  # frees the records, so that the other backups can be checked
             reading = unread(task, OUT_OF_MEMORY)
         try:
             current = location.current()
         except SnapshotError as error:
-            return _failed(task, error)
+            return _failed_reading(task, error)
         if current.version == location.version:
             return reading
         location = replace(current, file=location.file)
     return unread(task, "The file is being written. The next check reads it again")
 
 
-def _failed(task: Task, error: SnapshotError) -> Reading:
+def _failed_reading(task: Task, error: SnapshotError) -> Reading:
     reading = unread(task, str(error))
     reading.storage_failed, reading.was_deleted = isinstance(error, StorageError), isinstance(error, GoneError)
     reading.is_archived = isinstance(error, ArchivedError)
@@ -156,7 +156,7 @@ def _read(task: Task, location: Location) -> Reading:
         """Collect the metadata before `verify()` closes its input."""
         if not location.remote:
             subject.path = Path(location.address)  # a check tests its file permissions
-        metadata.update(_metadata(subject))
+        metadata.update(_backup_fields(subject))
 
     with location.stream() as opened:
         stream = HashingReader(opened, location.file)
@@ -183,7 +183,7 @@ def _read(task: Task, location: Location) -> Reading:
         verdict="damaged" if errors else "ok",
         error=_summary_line(errors[0], location.file) if errors else "",
         sha256=stream.digest.hex(),
-        findings=tuple(map(_encodable, report.finding_list)),
+        findings=tuple(map(_escape_surrogates, report.finding_list)),
         target=task.target,
         **metadata,
     )
@@ -198,7 +198,7 @@ def _summary_line(finding: Finding, file: str) -> str:
     return plain_line(f"{location}: {finding.message}".removeprefix(": "))
 
 
-def _metadata(subject: CheckInput) -> dict[str, Any]:
+def _backup_fields(subject: CheckInput) -> dict[str, Any]:
     """Return the fields of `Backup` that come from the archive that `verify()` has just read."""
     meta = subject.archive.meta
     metadata: dict[str, Any] = {
@@ -223,7 +223,7 @@ def _metadata(subject: CheckInput) -> dict[str, Any]:
     return metadata
 
 
-def _encodable(finding: Finding) -> Finding:
+def _escape_surrogates(finding: Finding) -> Finding:
     """Return the finding with lone surrogates, which DuckDB can't store, escaped as `\\udcff`."""
     texts = [getattr(finding, name) for name in FIELDS]
     return Finding(*(text.encode("utf-8", "backslashreplace").decode() for text in texts))

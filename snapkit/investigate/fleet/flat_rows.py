@@ -73,7 +73,7 @@ class FlatExtractor:
             is_new = ~is_in(ids, self._known.get(name))
             rows = from_frame(frame[is_new].assign(record_id=ids[is_new]))
             all_ids[name] = np.unique(ids)
-            streams[name] = _stream(rows.cast(row_schema(name)))
+            streams[name] = _to_arrow_stream(rows.cast(row_schema(name)))
         return all_ids, streams
 
 
@@ -85,7 +85,7 @@ def _row_ids(frame: pd.DataFrame, key: bytes) -> Ids:
     return np.asarray(hashes, np.uint64) + np.asarray(occurrences, np.uint64)
 
 
-def _stream(rows: pa.Table) -> bytes:
+def _to_arrow_stream(rows: pa.Table) -> bytes:
     sink = pa.BufferOutputStream()
     options = pa.ipc.IpcWriteOptions(compression="zstd", use_threads=False)
     with pa.ipc.new_stream(sink, rows.schema, options=options) as writer:

@@ -58,7 +58,7 @@ def find_gaps(
         end = now if after is None else created_at(after)
         if end - created_at(before) > schedule.max_step:
             inside = [backup for backup in undated if _is_between(backup, before, after)]
-            gaps.append(_gap(created_at(before), end, schedule.interval, inside, is_open=after is None))
+            gaps.append(_make_gap(created_at(before), end, schedule.interval, inside, is_open=after is None))
     if keep is not None:
         gaps = _without_removed(gaps, [created_at(backup) for backup in dated], keep)
     return [gap for gap in gaps if gap.missing > 0]
@@ -74,7 +74,7 @@ def _is_between(undated: Backup, before: Backup, after: Backup | None) -> bool:
     return (first, before.path) < position and (after is None or position < (last, after.path))
 
 
-def _gap(start: datetime, end: datetime, interval: timedelta, inside: Sequence[Backup], *, is_open: bool) -> Gap:
+def _make_gap(start: datetime, end: datetime, interval: timedelta, inside: Sequence[Backup], *, is_open: bool) -> Gap:
     """Return the gap between two times. Each undated file in it accounts for one expected backup.
 
     Example: Monday's and Friday's backups are good, Wednesday's is damaged. Tuesday's and Thursday's are missing.

@@ -197,7 +197,7 @@ class Inventory:
             return
         for path in removed:
             del self.known.backups[path]
-        for cluster in _clusters(without_copies(before)):
+        for cluster in _group_by_cluster(without_copies(before)):
             if not any(backup.path in self.by_path for backup in cluster):
                 last = max(cluster, key=lambda backup: (backup.verdict == "ok", created_at(backup)))
                 self.known.backups[last.path] = replace(last, gone=True)
@@ -243,7 +243,7 @@ class Inventory:
                     clusters[backup.folder] = backup.cluster_id
                 failures = failures + 1 if reading.storage_failed else 0
                 if failures == MAX_FAILURES:
-                    self._abort([file for file in files if file.path not in self.read_now], backup.error)
+                    self._mark_unread([file for file in files if file.path not in self.read_now], backup.error)
                     break
 
     def _current_entry(self, file: Location) -> Backup | None:
@@ -270,7 +270,7 @@ class Inventory:
         file = self.by_path[path] = replace(self.by_path[path], archived=True)
         return self._current_entry(file) is not None
 
-    def _abort(self, files: Sequence[Location], reason: str) -> None:
+    def _mark_unread(self, files: Sequence[Location], reason: str) -> None:
         """Mark the remaining files as unread: they are neither damaged nor missing."""
         for file in files:
             self.read_now.add(file.path)
@@ -290,7 +290,7 @@ def _in_generation_of(before: Backup | None, backup: Backup) -> Backup:
     return replace(backup, founder=before.founder, since=before.since)
 
 
-def _clusters(backups: Sequence[Backup]) -> list[list[Backup]]:
+def _group_by_cluster(backups: Sequence[Backup]) -> list[list[Backup]]:
     """Group backups by ClusterID, and those of clones by their servers."""
     clones = clones_of(backups)
     clusters = []

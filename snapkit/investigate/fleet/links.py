@@ -22,14 +22,14 @@ def kept_by_links(backups: Sequence[Location], others: Sequence[Location]) -> di
     # A pattern for the backups need not match a link, so the listing is not enough.
     links = {Path(file.address) for file in (*local, *others) if not file.remote}
     for folder in folders | keep_folders:
-        links.update(_children(folder))
+        links.update(_list_directory(folder))
     targets: set[Path] = set()
     for link in links:
-        targets.update(_chain(link))
+        targets.update(_follow_symlinks(link))
 
     reasons = {}
     for file in local:
-        entry = _entry(Path(file.address))
+        entry = _canonical_entry(Path(file.address))
         if entry in targets:
             reasons[file.path] = LINK_TARGET
         elif is_in_keep(str(entry)) or not keep_folders.isdisjoint(entry.parents):
@@ -41,10 +41,10 @@ def _keep_folders(folders: Iterable[Path]) -> Iterator[Path]:
     """Yield the paths named `keep` in some directories, and in all directories above them."""
     parents: set[Path] = set()
     for folder in folders:
-        parents.update([folder, *folder.parents, *_resolved(folder).parents])
+        parents.update([folder, *folder.parents, *_real_path(folder).parents])
     for parent in parents:
         yield parent / KEEP  # the parent may allow access, but no listing
-        yield from (child for child in _children(parent) if child.name.lower() == KEEP)
+        yield from (child for child in _list_directory(parent) if child.name.lower() == KEEP)
 
 
 def _with_subfolders(roots: Iterable[Path]) -> set[Path]:
@@ -55,38 +55,38 @@ def _with_subfolders(roots: Iterable[Path]) -> set[Path]:
         path = pending.pop()
         if not os.path.isdir(path):  # noqa: PTH112 - never raises
             continue
-        folder = _resolved(path)
+        folder = _real_path(path)
         if folder in found:
             continue
         is_loop = folder in path.parents and path.name.lower() != KEEP
         if not is_loop:
             found.add(folder)
-            pending += _children(folder)
+            pending += _list_directory(folder)
     return found
 
 
-def _children(folder: Path) -> list[Path]:
+def _list_directory(folder: Path) -> list[Path]:
     try:
         return list(folder.iterdir())
     except OSError:
         return []
 
 
-def _chain(link: Path) -> Iterator[Path]:
+def _follow_symlinks(link: Path) -> Iterator[Path]:
     """Yield what a symlink points to, then what that points to, and so on. Any other file yields nothing."""
     for _ in range(MAX_LINKS):
         try:
             target = link.readlink()
         except OSError:
             return
-        link = _entry(link.parent / target)
+        link = _canonical_entry(link.parent / target)
         yield link
 
 
-def _entry(path: Path) -> Path:
+def _canonical_entry(path: Path) -> Path:
     """Return the one spelling of a directory entry: the directory is resolved, and the entry is not."""
-    return _resolved(path.parent) / path.name
+    return _real_path(path.parent) / path.name
 
 
-def _resolved(path: Path) -> Path:
+def _real_path(path: Path) -> Path:
     return Path(os.path.realpath(path))  # `Path.resolve()` raises on a loop

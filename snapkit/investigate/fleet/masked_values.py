@@ -45,17 +45,19 @@ def with_masked_literals(connection: Connection, query: str, tables: Sequence[st
     """
     [(serialized,)] = connection.execute("SELECT json_serialize_sql(?)", [query]).fetchall()
     tree, has_changed = json.loads(serialized), False
-    for node in _nodes(tree):
+    for node in _walk_syntax_tree(tree):
         is_comparison = node.get("class") in ("COMPARISON", "BETWEEN") or node.get("type") in _EQUALITIES
         if mask is None or not (is_comparison or _SEARCHES.fullmatch(str(node.get("function_name")))):
             continue
-        operands = _operands(node)
-        literals = [each for each in operands if _text(each) and not MASKED.search(_text(each))]
+        operands = _node_operands(node)
+        literals = [each for each in operands if _literal_text(each) and not MASKED.search(_literal_text(each))]
         for operand in operands if literals else ():
-            path = next((path for each in _nodes(operand) if _is_masked(path := _path(each), tables)), None)
+            path = next(
+                (path for each in _walk_syntax_tree(operand) if _is_masked(path := _column_path(each), tables)), None
+            )
             if path is None:
                 continue
-            if node["type"] not in _EQUALITIES or _path(operand) != path:
+            if node["type"] not in _EQUALITIES or _column_path(operand) != path:
                 raise masked_error(".".join(path))
             for literal in literals:
                 container, key = _value_location(literal)
@@ -68,22 +70,22 @@ def with_masked_literals(connection: Connection, query: str, tables: Sequence[st
     return str(rewritten)
 
 
-def _nodes(tree: Any) -> Iterator[dict[str, Any]]:
+def _walk_syntax_tree(tree: Any) -> Iterator[dict[str, Any]]:
     """Yield the nodes of a syntax tree, in pre-order."""
     if isinstance(tree, dict):
         yield tree
         tree = list(tree.values())
     for branch in tree if isinstance(tree, list) else ():
-        yield from _nodes(branch)
+        yield from _walk_syntax_tree(branch)
 
 
-def _operands(node: dict[str, Any]) -> list[dict[str, Any]]:
+def _node_operands(node: dict[str, Any]) -> list[dict[str, Any]]:
     named = [node[name] for name in ("left", "right", "lhs", "expr", "input", "lower", "upper") if node.get(name)]
     arguments = [argument["expression"] for argument in node.get("arguments") or ()]
     return named + (node.get("children") or arguments)
 
 
-def _text(node: dict[str, Any]) -> str:
+def _literal_text(node: dict[str, Any]) -> str:
     """Return the value of a string literal. Empty for other nodes."""
     if node.get("class") != "CONSTANT":
         return ""
@@ -96,14 +98,14 @@ def _value_location(literal: dict[str, Any]) -> tuple[dict[str, Any], str]:
     return (literal["literal"], "text") if "literal" in literal else (literal.get("value", {}), "value")
 
 
-def _path(node: dict[str, Any]) -> list[str]:
+def _column_path(node: dict[str, Any]) -> list[str]:
     """Return the column and the keys that an expression such as `Meta->>'rack'` reads. Empty for other expressions."""
     if node.get("class") == "COLUMN_REF":
         return [node["column_names"][-1]]
     if node.get("class") == "LAMBDA" or node.get("function_name") in _EXTRACTS:  # `->` is parsed as a lambda
-        operands = _operands(node)
-        if len(operands) == 2 and (start := _path(operands[0])):
-            keys = _text(operands[1])
+        operands = _node_operands(node)
+        if len(operands) == 2 and (start := _column_path(operands[0])):
+            keys = _literal_text(operands[1])
             steps = (
                 re.findall(r'"([^"]*)"|\[[^]]*\]|([^.\[$/]+)', keys) if keys.startswith(("$", "/")) else [(keys, "")]
             )

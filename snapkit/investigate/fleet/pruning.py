@@ -74,7 +74,7 @@ def prune_all(
     versions = 0  # removed backups that the storage retains
     for series in _managed_series(catalog, clusters):
         to_remove = [backup for backup in series.backups if backup.path in unwanted]
-        refusal = _refusal(series, to_remove, keys)
+        refusal = _refusal_error(series, to_remove, keys)
         if refusal is not None:
             pruning.errors.append(str(refusal))
             continue
@@ -112,7 +112,7 @@ def _managed_series(catalog: Catalog, clusters: Sequence[Cluster]) -> list[Clust
     return managed
 
 
-def _refusal(series: Cluster, to_remove: Sequence[Backup], keys: Collection[str] | None) -> SnapshotError | None:
+def _refusal_error(series: Cluster, to_remove: Sequence[Backup], keys: Collection[str] | None) -> SnapshotError | None:
     """Return why no backup of a ClusterID may be removed, as far as the metadata shows."""
     if directories := series.mixed_folders or series.numbered_tiers(to_remove):
         message = f"No backups of {series.name} were removed: {' and '.join(directories)} have the same ClusterID"

@@ -52,10 +52,10 @@ def find_safeguards(
     saves = [moment.save for moment in moments]
     needed |= proof_of_freezes(saves, good)
     frozen = {save.path: state for state in frozen_states(saves) for save in state.saves}
-    return Safeguards(_twins(backups), frozenset(misdated), needed, frozen=frozen)
+    return Safeguards(_paths_with_duplicate_id(backups), frozenset(misdated), needed, frozen=frozen)
 
 
-def _twins(backups: Iterable[Backup]) -> frozenset[str]:
+def _paths_with_duplicate_id(backups: Iterable[Backup]) -> frozenset[str]:
     """Return the paths of the good files that have the snapshot ID of another one, but not its state."""
     by_id = defaultdict(list)
     for backup in backups:
@@ -85,7 +85,7 @@ def moments_of(backups: Collection[Backup], now: datetime | None = None) -> list
 
     If no backup of a ClusterID names its servers, as with Raft protocol 2, the ClusterID stands for them.
     """
-    twins = _twins(backups)
+    twins = _paths_with_duplicate_id(backups)
     named = {backup.cluster_id for backup in backups if backup.servers}
     real_servers = _real_servers(backups, twins)
     moments = []

@@ -39,7 +39,7 @@ def find_set_aside(backups: Sequence[Backup], dated: Sequence[Backup]) -> dict[s
     """
     existing = [backup for backup in backups if not backup.gone]
     uses_of_name = Counter(backup.name for backup in existing)
-    marks = {backup.path: _marks(backup, uses_of_name) for backup in backups}
+    marks = {backup.path: _set_aside_marks(backup, uses_of_name) for backup in backups}
     usual = _usual_marks(dated, marks)
     reasons = {backup.path: NAMED_BY_HAND for backup in _named_by_hand(dated) if not backup.gone}
     for backup in existing:
@@ -56,7 +56,7 @@ def is_in_keep(path: str) -> bool:
     return KEEP in directories
 
 
-def _marks(backup: Backup, uses_of_name: Counter[str]) -> set[_Mark]:
+def _set_aside_marks(backup: Backup, uses_of_name: Counter[str]) -> set[_Mark]:
     """Return what suggests that a person has set a file aside."""
     words = Counter(_WORD.findall(backup.path.lower()))
     marks = set(words.items())
@@ -81,13 +81,13 @@ def _named_by_hand(dated: Sequence[Backup]) -> list[Backup]:
     """Return the backups whose name has words that the schedule does not write, such as `acl-change-DATE.snap`."""
     by_words: dict[frozenset[str], list[Backup]] = defaultdict(list)
     for backup in dated:
-        by_words[_words(backup)].append(backup)
+        by_words[_name_words(backup)].append(backup)
 
     rare: list[Backup] = []
     scheduled: list[Backup] = []
     for words, backups in by_words.items():
         max_days = MAX_OCCASIONS if words & _OCCASION else 1
-        if words and len(_days(backups)) <= max_days:
+        if words and len(_creation_days(backups)) <= max_days:
             rare += backups
         else:
             scheduled += backups
@@ -97,21 +97,21 @@ def _named_by_hand(dated: Sequence[Backup]) -> list[Backup]:
     for backup in rare:
         stands_out = bool(scheduled) and not any(_is_variant(backup, usual) for usual in scheduled)
         if re.search(r"\d", backup.name) and not _DATE_OR_ID.search(backup.name):
-            stands_out = False  # `_marks()` judges names such as `new-49`, which a schedule may count up
-        if stands_out or _words(backup) & _OCCASION:
+            stands_out = False  # `_set_aside_marks()` judges names such as `new-49`, which a schedule may count up
+        if stands_out or _name_words(backup) & _OCCASION:
             named.append(backup)
 
     recent = [backup for backup in named if created_at(dated[-1]) - created_at(backup) <= RECENT]
-    if 2 * len(_days(recent)) > RECENT.days:  # a program makes up these names
+    if 2 * len(_creation_days(recent)) > RECENT.days:  # a program makes up these names
         return []
     return named
 
 
 def _is_variant(backup: Backup, scheduled: Backup) -> bool:
     """Whether the schedule has probably written a backup too, although its name has other words."""
-    words, usual_words = _words(backup), _words(scheduled)
+    words, usual_words = _name_words(backup), _name_words(scheduled)
     # In the place of an ID such as `x7kqz`, a word is an ID that happens to have no digit.
-    if usual_words < words and _shape(backup.name) == _shape(scheduled.name):
+    if usual_words < words and _name_shape(backup.name) == _name_shape(scheduled.name):
         return True
     # The last file of a replaced host has the usual prefix and time of day: `nomad-castor` and `nomad-pollux`.
     has_usual_form = len(words) == len(usual_words) and not words.isdisjoint(usual_words)
@@ -119,14 +119,14 @@ def _is_variant(backup: Backup, scheduled: Backup) -> bool:
     return has_usual_form and min(offset, _DAY - offset) <= SAME_TIME
 
 
-def _words(backup: Backup) -> frozenset[str]:
+def _name_words(backup: Backup) -> frozenset[str]:
     return frozenset(words_of(backup.name)) - _SUFFIXES
 
 
-def _days(backups: Iterable[Backup]) -> set[date]:
+def _creation_days(backups: Iterable[Backup]) -> set[date]:
     return {created_at(backup).date() for backup in backups}
 
 
-def _shape(name: str) -> str:
+def _name_shape(name: str) -> str:
     """Return a name with `x` for each letter and digit."""
     return re.sub(r"[^\W_]", "x", name)

@@ -48,7 +48,7 @@ class StoreError(SourceError):
 
 
 @contextmanager
-def _interruptible() -> Iterator[None]:
+def _reraise_interrupts() -> Iterator[None]:
     """Turn DuckDB's error after Ctrl-C or another signal back into KeyboardInterrupt."""
     try:
         yield
@@ -81,7 +81,7 @@ class Store:
     @contextmanager
     def reader(self) -> Iterator[Connection]:
         """Connect to the current version of the store. An empty store also has all tables."""
-        with self._connected() as connection:
+        with self._connect_any_format() as connection:
             version = format_of(connection)
             if version == STORE.number:
                 yield connection
@@ -91,15 +91,15 @@ class Store:
         else:
             with suppress(StoreError), self.writer(0):  # a read-only or busy store can be read as it is
                 pass
-        with self._connected() as connection:
+        with self._connect_any_format() as connection:
             yield connection
 
     @contextmanager
-    def _connected(self) -> Iterator[Connection]:
+    def _connect_any_format(self) -> Iterator[Connection]:
         """Connect to the store, whatever its format."""
         with requires("A fleet command", "duckdb"):
             from duckdb import CatalogException, FatalException, IOException, SerializationException
-        with _interruptible(), connect() as connection, ExitStack() as cleanup:
+        with _reraise_interrupts(), connect() as connection, ExitStack() as cleanup:
             if not path_exists(self.path):
                 create(connection, self._key_check)
                 yield connection
@@ -124,13 +124,13 @@ class Store:
             return StoreMetadata({}, {}, {})
         with suppress(StoreError), self.reader() as connection:
             return load(connection)
-        with self._connected() as connection:  # it can't be upgraded now. A check needs no records
+        with self._connect_any_format() as connection:  # it can't be upgraded now. A check needs no records
             return load(connection)
 
     def _upgrade(self, timeout: float) -> None:
         """Replace a store of the first format with a copy that has the current masks."""
-        with _interruptible(), self._write_errors(), self._locked(timeout), self._work_directory() as directory:
-            with self._connected() as old:
+        with _reraise_interrupts(), self._write_errors(), self._hold_lock(timeout), self._work_directory() as directory:
+            with self._connect_any_format() as old:
                 if format_of(old) != OLD_MASKS:  # another process was faster
                     return
                 with closing(Writer(directory / "upgraded.duckdb", directory / FILE, self._key_check)) as writer:
@@ -144,9 +144,9 @@ class Store:
     def writer(self, timeout: float = TIMEOUT) -> Iterator[Writer]:
         """Open the store for writing. If the block raises an exception, its committed changes are still saved."""
         with (
-            _interruptible(),
+            _reraise_interrupts(),
             self._write_errors(),
-            self._locked(timeout),
+            self._hold_lock(timeout),
             self._work_directory() as directory,
             closing(Writer(self.path, directory / FILE, self._key_check)) as writer,
         ):
@@ -187,7 +187,7 @@ class Store:
             raise StoreError(f"The store can't be written ({reason})", str(self.path), advice) from error
 
     @contextmanager
-    def _locked(self, timeout: float) -> Iterator[None]:
+    def _hold_lock(self, timeout: float) -> Iterator[None]:
         handle = os.open(self.folder / LOCK, os.O_RDWR | os.O_CREAT, 0o600)
         try:
             if not lock(handle, timeout):

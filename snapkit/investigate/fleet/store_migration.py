@@ -90,7 +90,7 @@ def convert(directory: Path, writer: Writer, mask: Mask) -> bool:
     if not path_exists(directory / CATALOG):
         return False
     try:
-        backups = _backups(pq.read_table(directory / CATALOG))
+        backups = _verified_backups(pq.read_table(directory / CATALOG))
         writer.known.backups.update({backup.path: backup for backup in backups})
         if path_exists(directory / RECORDS / "snapshots.json"):
             _add_snapshots(directory / RECORDS, backups, writer, mask)
@@ -99,7 +99,7 @@ def convert(directory: Path, writer: Writer, mask: Mask) -> bool:
     return True
 
 
-def _backups(catalog: pa.Table) -> list[Backup]:
+def _verified_backups(catalog: pa.Table) -> list[Backup]:
     """Return the backups that were verified."""
     target = (catalog.schema.metadata or {}).get(b"target", b"").decode()
     return [
@@ -138,7 +138,7 @@ def _add_snapshots(directory: Path, backups: list[Backup], writer: Writer, mask:
         outdated[table] |= _add_masked(writer, table, records, mask)
     ids: dict[tuple[str, str], list[Ids]] = defaultdict(lambda: [np.zeros(0, "u8")])  # by snapshot and table
     for piece in pieces_of_members:
-        for name, table, members in _members(rows("members", piece), piece["snapshots"], new_ids):
+        for name, table, members in _record_ids_by_table(rows("members", piece), piece["snapshots"], new_ids):
             ids[name, table].append(members)
     by_hash = {backup.sha256[:16]: backup for backup in backups}
     for name, snapshot in sorted(manifest["snapshots"].items()):
@@ -168,7 +168,9 @@ def _with_new_ids(table: str, rows: pa.Table) -> tuple[pa.Table, dict[int, int]]
     return records.select(schema.names).cast(schema), by_old_id
 
 
-def _members(rows: pa.Table, snapshots: list[str], ids: dict[str, dict[int, int]]) -> Iterator[tuple[str, str, Ids]]:
+def _record_ids_by_table(
+    rows: pa.Table, snapshots: list[str], ids: dict[str, dict[int, int]]
+) -> Iterator[tuple[str, str, Ids]]:
     """Yield each snapshot of a piece with each table, and the new IDs of its records."""
     for table in rows["table"].unique().to_pylist():
         table_rows = rows.filter(pa.compute.equal(rows["table"], table))

@@ -14,13 +14,13 @@ def read_errors(clusters: Sequence[Cluster], catalog: Catalog) -> list[str]:
     """Return an error for each backup that should have been read."""
     errors = []
     for cluster in clusters:
-        errors += [backup.error for backup in _unread(cluster, catalog)]
+        errors += [backup.error for backup in _unread_backups(cluster, catalog)]
     if len(errors) > LISTED:
         return [*errors[:LISTED], f"{len(errors) - LISTED:,} more files could not be read."]
     return errors
 
 
-def _unread(cluster: Cluster, catalog: Catalog) -> list[Backup]:
+def _unread_backups(cluster: Cluster, catalog: Catalog) -> list[Backup]:
     """Return the backups that should have been read. Some need not be, if the cluster has a good backup."""
     unread = [backup for backup in cluster.listed if backup.verdict == "unread"]
     if cluster.newest_good is None:

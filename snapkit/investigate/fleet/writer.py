@@ -137,7 +137,9 @@ class Writer:
             "FROM snapshots, unnest(tables) AS each(name) WHERE cluster_id = $c GROUP BY name, series",
             {"c": cluster_id},
         ).fetchall()
-        return {table: self._ids(_SeriesPosition(*position), table) for table, *position in rows if table in tables}
+        return {
+            table: self._record_ids(_SeriesPosition(*position), table) for table, *position in rows if table in tables
+        }
 
     def add_records(self, table: str, rows: pa.Table) -> None:
         """Add those records that are new. No view has them until a snapshot does, so they can be committed before."""
@@ -208,7 +210,7 @@ class Writer:
             [series, number, backup.cluster_id, backup.created, backup.index, backup.sha256],
         )
 
-    def _ids(self, position: _SeriesPosition, table: str) -> Ids:
+    def _record_ids(self, position: _SeriesPosition, table: str) -> Ids:
         """Return the sorted IDs of a table's records that a snapshot has."""
         if position.is_newest and (position.series, table) in self._newest_ids:
             return self._newest_ids[position.series, table]  # which is faster than a query
@@ -229,7 +231,7 @@ class Writer:
         | has | 1 to 3 | 1 to 4 |
         | has, if 3 is the newest | none | 3 to `FOREVER` |
         """
-        before = self._ids(position, table)
+        before = self._record_ids(position, table)
         removed, new = before[~is_in(before, ids)], ids[~is_in(ids, before)]
         values = {"s": position.series, "t": table, "n": position.number}
         if len(removed):

@@ -31,27 +31,27 @@ class Fact(NamedTuple):
 def bloat_facts(workload: ClusterHealth) -> Iterator[Fact]:
     """Yield the pending evaluations, and the blocked ones and the size of the state if these are large."""
     with suppress(SnapshotError):  # The part about jobs reports damaged records.
-        yield from _backlogs(workload)
+        yield from _backlog_facts(workload)
     size = workload.snapshot.meta.size
     if size >= LARGE_STATE and (tables := workload.snapshot.table_sizes):
         table, largest = next(iter(tables.items()))
         yield Fact("State size", f"{size_text(size)}, of which table {table} has {size_text(largest)}")
 
 
-def _backlogs(workload: ClusterHealth) -> Iterator[Fact]:
+def _backlog_facts(workload: ClusterHealth) -> Iterator[Fact]:
     cluster = workload.cluster
     if workload.backlog:
         is_large = len(cluster.backlog) >= LARGE_BACKLOG
-        sentences = _sources(cluster.backlog) if is_large else []
+        sentences = _describe_eval_sources(cluster.backlog) if is_large else []
         if cluster.is_paused:
             sentences.append("The eval broker is paused")
         yield Fact("Pending evaluations", ". ".join([workload.backlog, *sentences]), is_large)
     blocked = [each for each in cluster.evals.values() if each.Status == "blocked"]
     if len(blocked) >= LARGE_BACKLOG:
-        yield Fact("Blocked evaluations", ". ".join([f"{len(blocked):,}", *_sources(blocked)]))
+        yield Fact("Blocked evaluations", ". ".join([f"{len(blocked):,}", *_describe_eval_sources(blocked)]))
 
 
-def _sources(evals: Sequence[Eval]) -> list[str]:
+def _describe_eval_sources(evals: Sequence[Eval]) -> list[str]:
     """Return a sentence about the jobs of some evaluations, and one about their triggers, without full stops."""
     jobs: Counter[str] = Counter()
     for (namespace, job), count in Counter(map(attrgetter("Namespace", "JobID"), evals)).items():
@@ -60,14 +60,14 @@ def _sources(evals: Sequence[Eval]) -> list[str]:
         jobs[f"{noun} {namespace}/{parent}"] += count
     triggers = Counter(map(attrgetter("TriggeredBy"), evals))
     spread = f"They belong to {len(jobs):,} jobs, none of which has more than {max(jobs.values()):,}"
-    by_job = _shares(jobs, "belong", "to") or spread
+    by_job = _describe_shares(jobs, "belong", "to") or spread
     sentences = [f"Of these, {by_job}" if by_job[0].isdigit() else by_job]
-    if by_trigger := _shares(triggers, "were triggered", "by"):
+    if by_trigger := _describe_shares(triggers, "were triggered", "by"):
         sentences.append(by_trigger)
     return sentences
 
 
-def _shares(counts: Counter[str], verb: str, preposition: str) -> str:
+def _describe_shares(counts: Counter[str], verb: str, preposition: str) -> str:
     """Return `900 belong to job a and 400 to job b`. Empty if no name has a large share."""
     total = counts.total()
     clauses: list[str] = []

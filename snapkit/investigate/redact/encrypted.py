@@ -29,10 +29,10 @@ class EncryptedRecordRedactor:
 
     def variable(self, packed: Buffer) -> bytes:
         """Redact a variable."""
-        record, redacted = self._redacted(packed, "VariableEncrypted")
+        record, redacted = self._redact_other_fields(packed, "VariableEncrypted")
         data = record.get(b"Data")
         if data and isinstance(data, bytes):
-            redacted[b"Data"] = self._reencrypted(self._variables.items(packed), redacted.get(b"KeyID"), data)
+            redacted[b"Data"] = self._encrypt_dummy_items(self._variables.items(packed), redacted.get(b"KeyID"), data)
             self._values.counts["VariableEncrypted.Data"] += 1
         elif data:  # it has the wrong type
             redacted[b"Data"] = None
@@ -43,7 +43,7 @@ class EncryptedRecordRedactor:
 
         The result has a new AEAD key and no RSA key, so a server signs workload identities with EdDSA.
         """
-        record, redacted = self._redacted(packed, "RootKey")
+        record, redacted = self._redact_other_fields(packed, "RootKey")
         wrapped, key_id = record.get(b"WrappedKeys"), redacted.get(b"KeyID")
         if not isinstance(wrapped, list) or not isinstance(key_id, bytes):
             redacted[b"WrappedKeys"] = None
@@ -54,23 +54,25 @@ class EncryptedRecordRedactor:
             redacted[b"WrappedKeys"] = []
         return pack(redacted)
 
-    def _redacted(self, packed: Buffer, struct: str) -> tuple[dict[bytes, Any], dict[Any, Any]]:
+    def _redact_other_fields(self, packed: Buffer, struct: str) -> tuple[dict[bytes, Any], dict[Any, Any]]:
         """Return an unpacked record, and a copy of it in which only the encrypted field is not redacted yet."""
         record = unpack(packed)
         if not isinstance(record, dict):
             raise RecordError("The record is not a map.")
         return record, self._values.value(record, Type("struct", struct=struct), "keep", struct)
 
-    def _reencrypted(self, items: dict[str, str] | None, key_id: Any, data: bytes) -> bytes:
+    def _encrypt_dummy_items(self, items: dict[str, str] | None, key_id: Any, data: bytes) -> bytes:
         """Return dummy items, encrypted with the new key, in as many bytes as the original."""
         size = len(data) - NONCE - _TAG
         if size < len("{}") or not isinstance(key_id, bytes):
             return self._names.derive_bytes("data", data, len(data))
         nonce = self._names.derive_bytes("nonce", data, NONCE)
-        ciphertext = AESGCM(self._new_key(key_id, "dek")).encrypt(nonce, self._dummy(items, data, size), key_id)
+        ciphertext = AESGCM(self._new_key(key_id, "dek")).encrypt(
+            nonce, self._dummy_items_json(items, data, size), key_id
+        )
         return nonce + ciphertext
 
-    def _dummy(self, items: dict[str, str] | None, data: bytes, size: int) -> bytes:
+    def _dummy_items_json(self, items: dict[str, str] | None, data: bytes, size: int) -> bytes:
         """Return JSON with dummy items in `size` bytes.
 
         They have the names of the original items, and values of the same length. `items`: None if they are unknown.

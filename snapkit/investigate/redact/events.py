@@ -73,14 +73,14 @@ class EventRedactor:
         except RecordError:
             return alloc
         is_changed = False
-        for part, name in _messages(tasks):
-            message = _replaced(part[name], values, replacement)
+        for part, name in _message_locations(tasks):
+            message = _replace_in_message(part[name], values, replacement)
             is_changed |= message != part[name]
             part[name] = message
         return bytes(alloc).replace(states, pack(tasks)) if is_changed else alloc
 
 
-def _messages(tasks: object) -> Iterator[tuple[Any, Any]]:
+def _message_locations(tasks: object) -> Iterator[tuple[Any, Any]]:
     """Yield each event or map of details in unpacked task states, with each key that has a message."""
     for state in tasks.values() if isinstance(tasks, dict) else ():
         for event in maps(state, b"Events") if isinstance(state, dict) else ():
@@ -90,7 +90,7 @@ def _messages(tasks: object) -> Iterator[tuple[Any, Any]]:
                         yield part, name
 
 
-def _replaced(message: bytes, values: KnownSecrets, replacement: Callable[[bytes], bytes]) -> bytes:
+def _replace_in_message(message: bytes, values: KnownSecrets, replacement: Callable[[bytes], bytes]) -> bytes:
     for start, end in reversed(quotes(message, values)):  # from the end, so that the other offsets stay valid
         message = message[:start] + replacement(message[start:end]) + message[end:]
     return message

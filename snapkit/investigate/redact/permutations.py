@@ -28,7 +28,7 @@ class Permutations:
         (0 * 26 + 1) * 10 + 1 = 11 among the 26 * 26 * 10 = 6760 strings of this format. If the permutation turns 11
         into 3364 = (12 * 26 + 24) * 10 + 4, the new characters are number 12, 24 and 4, which is `my4`.
         """
-        classes = [_class(text[position]) for position in positions]
+        classes = [_character_range(text[position]) for position in positions]
         if text.isdigit() and text.isascii() and text[0] != "0":
             classes[0] = (0x31, 9)  # 1 to 9, so that a number keeps its number of digits
         new = list(text)
@@ -67,7 +67,7 @@ class Permutations:
                 return number
 
 
-def _class(character: str) -> tuple[int, int]:
+def _character_range(character: str) -> tuple[int, int]:
     """Return the first code point and the size of a character's class."""
     code = ord(character)
     return next((first, count) for first, count in _CLASSES if first <= code < first + count)

@@ -108,7 +108,7 @@ class Scanner(Generic[Match]):
                 if key not in members:
                     item_plan = plan.entry
                     if in_key := self._scan(key, _KEY, depth - 1):
-                        matches += _below(_name(key), in_key)
+                        matches += _prefix_paths(_key_name(key), in_key)
                 elif item and type(item) is not int:
                     item_plan = members[key]
                 else:
@@ -116,11 +116,11 @@ class Scanner(Generic[Match]):
                 if type(item) is bytes and not (item and detect(item_plan, item)):
                     continue
                 if in_item := self._scan(item, item_plan, depth - 1):
-                    matches += _below(_name(key), in_item)
+                    matches += _prefix_paths(_key_name(key), in_item)
         elif kind is list:
             for index, item in enumerate(value):
                 if in_item := self._scan(item, plan.item, depth - 1):
-                    matches += _below(index, in_item)
+                    matches += _prefix_paths(index, in_item)
         elif kind in (bytes, str) and value:  # str: in meta.json
             for match in self._detect(plan, value if kind is bytes else value.encode()):
                 matches.append(((), match))
@@ -150,11 +150,11 @@ def format_path(steps: Steps) -> str:
     return path
 
 
-def _below(step: str | int, matches: list[tuple[Steps, Match]]) -> Iterator[tuple[Steps, Match]]:
+def _prefix_paths(step: str | int, matches: list[tuple[Steps, Match]]) -> Iterator[tuple[Steps, Match]]:
     return (((step, *steps), match) for steps, match in matches)
 
 
-def _name(key: Any) -> str:
+def _key_name(key: Any) -> str:
     return text(key) if isinstance(key, bytes) else str(key)
 
 

@@ -53,12 +53,12 @@ def checklists(
     """Return the checklists that have steps, the most urgent first. `limit`: the number of items of a list."""
     used = [file for file in files if file.verdict in ("intact", "errors")]
     remark = "Suggestions. Check each against the live cluster."
-    precautions = _repairs(incident.at_risk, used)
+    precautions = _repair_items(incident.at_risk, used)
     repairs = [
-        Checklist("Bring the jobs back", remark, _repairs(incident.in_trouble, used)),
+        Checklist("Bring the jobs back", remark, _repair_items(incident.in_trouble, used)),
         Checklist("Repair the jobs that would not start again", remark, precautions, len(precautions)),
     ]
-    inquiries = _inquiries(incident, limit)
+    inquiries = _inquiry_items(incident, limit)
     review = Checklist("Account for each change", "", inquiries, len(inquiries))
     ordered = [*repairs, review] if incident.leads_with_jobs else [review, *repairs]
     if incident.to_review or incident.unflagged or lock_out.differences or lock_out.problem:
@@ -67,7 +67,7 @@ def checklists(
     return [checklist for checklist in ordered if checklist.steps]
 
 
-def _repairs(to_repair: Sequence[JobFacts], files: Sequence[EvidenceFile]) -> list[ChecklistItem]:
+def _repair_items(to_repair: Sequence[JobFacts], files: Sequence[EvidenceFile]) -> list[ChecklistItem]:
     """Return one step for the jobs with the same cause and advice, and one for all that got no advice."""
     groups: dict[tuple[str, str, str], list[JobFacts]] = {}
     without_advice = []
@@ -83,22 +83,24 @@ def _repairs(to_repair: Sequence[JobFacts], files: Sequence[EvidenceFile]) -> li
     steps = []
     for (problem, advice, command), jobs in groups.items():
         steps.append(
-            ChecklistItem(_names(jobs), advice, [command] if command else [], details=[f"{capitalized(problem)}."])
+            ChecklistItem(
+                _jobs_phrase(jobs), advice, [command] if command else [], details=[f"{capitalized(problem)}."]
+            )
         )
     if without_advice:
         job_name = key_text(without_advice[0].key)
         command = " ".join(["snapkit why", shlex.quote(job_name), *(file.argument for file in files)])
         can_be_pasted = job_name.isprintable() and not job_name.startswith("-")
         text = "This page has no next step. To see what the snapshots know about a job:"
-        steps.append(ChecklistItem(_names(without_advice), text, [command] if can_be_pasted else []))
+        steps.append(ChecklistItem(_jobs_phrase(without_advice), text, [command] if can_be_pasted else []))
     return steps
 
 
-def _names(jobs: Sequence[JobFacts]) -> str:
+def _jobs_phrase(jobs: Sequence[JobFacts]) -> str:
     return f"{'Job' if len(jobs) == 1 else 'Jobs'} {listed([job.name for job in jobs], MAX_NAMES)}"
 
 
-def _inquiries(incident: Incident, limit: int | None) -> list[ChecklistItem]:
+def _inquiry_items(incident: Incident, limit: int | None) -> list[ChecklistItem]:
     steps = []
     for number, finding in list(incident.to_review.items())[:limit]:
         commands = [finding.advice] if finding.advice else []
@@ -121,10 +123,10 @@ def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockO
     if differences := list(differing_objects(incident, lock_out)):
         title = f"Account for {counted(len(differences), 'difference')} from the first snapshot"
         text = "These objects give access or run code, so they could leak new secrets. Ordinary releases are included."
-        steps.append(ChecklistItem(title, text, objects=_limited(differences, limit)))
+        steps.append(ChecklistItem(title, text, objects=_limit_objects(differences, limit)))
     if others := list(dict.fromkeys(other_ways_in(incident, lock_out))):
         text = "These objects are new, changed or flagged, or they give access without a token."
-        steps.append(ChecklistItem("Review the other ways in", text, objects=_limited(others, limit)))
+        steps.append(ChecklistItem("Review the other ways in", text, objects=_limit_objects(others, limit)))
     is_cut = limit is not None and len(lock_out.rotation.rows) > limit
     if incident.errors and (is_cut or not lock_out.has_secrets):
         arguments = [repr(as_argument(file.source)) for file in files]
@@ -137,7 +139,7 @@ def _lock_out(incident: Incident, files: Sequence[EvidenceFile], lock_out: LockO
     return Checklist("If nobody can account for a change", "" if incident.errors else "No finding is an error.", steps)
 
 
-def _limited(objects: Sequence[tuple[str, str]], limit: int | None) -> list[tuple[str, str]]:
+def _limit_objects(objects: Sequence[tuple[str, str]], limit: int | None) -> list[tuple[str, str]]:
     shown = list(objects[:limit])
     if unlisted := len(objects) - len(shown):
         shown.append((counted(unlisted, "more object"), f"To see all, use {NO_LIMIT}."))

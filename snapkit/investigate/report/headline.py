@@ -32,7 +32,7 @@ def headline(incident: Incident, files: Sequence[EvidenceFile]) -> str:
     if not incident.snapshots:
         subject = "No file is intact" if len(files) > 1 else "The file is damaged"
         return f"{subject}, so the state of the cluster is unknown."
-    facts = _facts(incident)
+    facts = _headline_facts(incident)
     verdicts = Counter(file.verdict for file in files)
     if damaged := verdicts["damaged"]:
         facts.append(f"{counted(damaged, 'snapshot file')} {'is' if damaged == 1 else 'are'} damaged")
@@ -43,12 +43,12 @@ def headline(incident: Incident, files: Sequence[EvidenceFile]) -> str:
     return ". ".join(facts) + "."
 
 
-def _facts(incident: Incident) -> list[str]:
+def _headline_facts(incident: Incident) -> list[str]:
     """Return the facts of the headline: the jobs that are down, those that would not start again, and the findings."""
     by_rule: dict[str, str] = {}
     # What is new, and still there in the last snapshot, comes first.
     for finding in sorted(incident.errors, key=lambda finding: (finding.is_standing, finding.outcome == "undone")):
-        by_rule.setdefault(finding.check, _title(finding))
+        by_rule.setdefault(finding.check, _short_title(finding))
     titles = list(by_rule.values())
     jobs = _about_jobs(incident)
     if new := incident.new_warnings:
@@ -59,7 +59,7 @@ def _facts(incident: Incident) -> list[str]:
         titles = [f"{news}. Older error: {titles[0]}"]
     if titles:
         return [*jobs, titles[0]] if incident.leads_with_jobs else titles[:2]
-    lead = jobs or [_calm(incident)]
+    lead = jobs or [_no_outage_text(incident)]
     if incident.triage_problem:
         return [*lead, "The changes could not be examined"]
     if count := len(incident.to_review):
@@ -69,29 +69,29 @@ def _facts(incident: Incident) -> list[str]:
 
 def _about_jobs(incident: Incident) -> list[str]:
     if not incident.at_risk:
-        return list(filter(None, [_trouble(incident)]))
+        return list(filter(None, [_worst_fact(incident)]))
     risk = f"{named_jobs(incident.at_risk)} would not start again"
     if incident.down:
-        return [_trouble(incident), capitalized(risk)]
-    facts = [f"{_calm(incident)}, but {risk}"]
+        return [_worst_fact(incident), capitalized(risk)]
+    facts = [f"{_no_outage_text(incident)}, but {risk}"]
     if incident.down_earlier and not incident.errors:
         facts.append(_was_down(incident))
     return facts
 
 
-def _title(finding: TriageFinding) -> str:
+def _short_title(finding: TriageFinding) -> str:
     if finding.is_exposure and finding.token_made:  # This tells a breach from a bad habit.
         return f"An exposed management token was used for {counted(len(finding.token_made), 'flagged change')}"
     return shorten_middle(finding.named_title or finding.title, MAX_TITLE)
 
 
-def _calm(incident: Incident) -> str:
+def _no_outage_text(incident: Incident) -> str:
     if not incident.present:
         return f"The cluster had no job {moment(incident)}"
     return f"No job was down {moment(incident)}"
 
 
-def _trouble(incident: Incident) -> str:
+def _worst_fact(incident: Incident) -> str:
     """Return the worst fact about the jobs and the nodes. Empty if there is none."""
     if incident.jobs_problem:
         return "The health of the jobs is unknown"
@@ -100,18 +100,18 @@ def _trouble(incident: Incident) -> str:
         predicate = f"{_was(incident.down)} down {when}"
         if incident.errors:  # The finding takes most of the line.
             return f"{counted(len(incident.down), 'job')} {predicate}"
-        return f"{_subject(incident.down, len(incident.present))} {predicate}{_shared_cause(incident.down)}"
+        return f"{_jobs_phrase(incident.down, len(incident.present))} {predicate}{_shared_cause(incident.down)}"
     if incident.down_earlier:
         return _earlier_outage(incident)
     if incident.failed:
-        return f"{_calm(incident)}, but {named_jobs(incident.failed)} had failed"
+        return f"{_no_outage_text(incident)}, but {named_jobs(incident.failed)} had failed"
     if incident.retired:
-        return f"{_calm(incident)}, but {named_jobs(incident.retired)} had been {how_ended(incident.retired)}"
+        return f"{_no_outage_text(incident)}, but {named_jobs(incident.retired)} had been {how_ended(incident.retired)}"
     if incident.impaired:
-        return f"{_calm(incident)}, but {named_jobs(incident.impaired)} did not fully work"
+        return f"{_no_outage_text(incident)}, but {named_jobs(incident.impaired)} did not fully work"
     if incident.lost_nodes:
         nodes = counted(len(incident.lost_nodes), "node")
-        return f"{_calm(incident)}, but {nodes} {_was(incident.lost_nodes)} unreachable"
+        return f"{_no_outage_text(incident)}, but {nodes} {_was(incident.lost_nodes)} unreachable"
     return ""
 
 
@@ -146,7 +146,7 @@ def _shared_cause(jobs: Sequence[JobFacts]) -> str:
     return f", {word} {shorten_middle(reason or first.headline, MAX_TITLE)}"
 
 
-def _subject(jobs: Sequence[JobFacts], total: int) -> str:
+def _jobs_phrase(jobs: Sequence[JobFacts], total: int) -> str:
     if _are_nameable(jobs):
         return capitalized(named_jobs(jobs))
     return f"{len(jobs):,} of {counted(total, 'job')}"
@@ -197,13 +197,17 @@ def answers(incident: Incident, files: Sequence[EvidenceFile]) -> list[Answer]:
     """Return the answers about the jobs, the changes and the evidence, in the order of the picture."""
     if not incident.snapshots:
         limit = "It takes an intact snapshot to tell."
-        return [_evidence(files), Answer("Jobs", "Unknown", limit), Answer("Suspicious changes", "Unknown", limit)]
+        return [
+            _evidence_answer(files),
+            Answer("Jobs", "Unknown", limit),
+            Answer("Suspicious changes", "Unknown", limit),
+        ]
     if incident.leads_with_jobs:
-        return [_jobs(incident), _changes(incident), _evidence(files)]
-    return [_changes(incident), _jobs(incident), _evidence(files)]
+        return [_jobs_answer(incident), _changes_answer(incident), _evidence_answer(files)]
+    return [_changes_answer(incident), _jobs_answer(incident), _evidence_answer(files)]
 
 
-def _jobs(incident: Incident) -> Answer:
+def _jobs_answer(incident: Incident) -> Answer:
     if incident.jobs_problem:
         return Answer("Jobs", "Unknown", "A record can't be read.", "impaired")
     question = f"{counted(len(incident.present), 'job')}, in the last snapshot"
@@ -213,9 +217,9 @@ def _jobs(incident: Incident) -> Answer:
     answer = ", ".join([answer, *_counted_words(counts)])
     if incident.in_trouble:
         colour = "down" if incident.down or incident.failed else "impaired"
-        return Answer(question, answer, _certainty([*incident.in_trouble, *incident.at_risk]), colour)
+        return Answer(question, answer, _describe_certainty([*incident.in_trouble, *incident.at_risk]), colour)
     if incident.at_risk:
-        return Answer(question, answer, _certainty(incident.at_risk), "impaired")
+        return Answer(question, answer, _describe_certainty(incident.at_risk), "impaired")
     # Alone, "None down" would hide that a service is gone.
     endings = Counter(map(_ending_word, incident.ended))
     answer = ", ".join([answer, *_counted_words(endings)])
@@ -226,7 +230,7 @@ def _jobs(incident: Incident) -> Answer:
     return Answer(question, answer, "A snapshot has no results of health checks.")
 
 
-def _certainty(jobs: Sequence[JobFacts]) -> str:
+def _describe_certainty(jobs: Sequence[JobFacts]) -> str:
     counts = dict.fromkeys(("with a known cause", "with a likely cause", "with no cause found", "not examined"), 0)
     for job in jobs:
         if job.explanation is None:
@@ -244,7 +248,7 @@ def _certainty(jobs: Sequence[JobFacts]) -> str:
     return ", ".join(_counted_words(counts)) + "."
 
 
-def _changes(incident: Incident) -> Answer:
+def _changes_answer(incident: Incident) -> Answer:
     question = "Suspicious changes"
     if incident.triage_problem:
         return Answer(question, "Unknown", "They could not be examined.", "impaired")
@@ -259,7 +263,7 @@ def _changes(incident: Incident) -> Answer:
     return Answer(question, "No errors or warnings", limit)
 
 
-def _evidence(files: Sequence[EvidenceFile]) -> Answer:
+def _evidence_answer(files: Sequence[EvidenceFile]) -> Answer:
     for verdict, words, limit in (
         ("damaged", "damaged", "Left out of the answers"),
         ("foreign", "from another cluster", "Left out of the answers"),

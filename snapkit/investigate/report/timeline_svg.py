@@ -45,7 +45,7 @@ def timeline_svg(events: pd.DataFrame, end: pd.Timestamp | None = None) -> str:
         return ""
     axis = _Axis(*_axis_range(first[dated], last[dated], end))
     lines = []
-    for name, kinds in _kinds(events["Kind"], dated):
+    for name, kinds in _masks_by_kind(events["Kind"], dated):
         selected = dated & kinds
         known = selected & (time != NAT)
         uncertain = selected & ~known
@@ -59,11 +59,11 @@ def timeline_svg(events: pd.DataFrame, end: pd.Timestamp | None = None) -> str:
         ticks=list(axis.ticks()),
         has_later=bool((first[dated] > axis.end).any()),
         lines=lines,
-        taken=list(_taken(events, axis)),
+        taken=list(_snapshot_labels(events, axis)),
     )
 
 
-def _taken(events: pd.DataFrame, axis: _Axis) -> Iterator[tuple[int, float, str]]:
+def _snapshot_labels(events: pd.DataFrame, axis: _Axis) -> Iterator[tuple[int, float, str]]:
     """Yield the x coordinate of each snapshot and of its label, and the label. One that does not fit is empty."""
     free = float(LEFT)  # the end of the last name
     taken = events[(events["Kind"] == "snapshot.taken") & events["Time"].notna()]
@@ -80,7 +80,7 @@ def _taken(events: pd.DataFrame, axis: _Axis) -> Iterator[tuple[int, float, str]
             yield x, left or 0, name if left is not None else ""
 
 
-def _kinds(column: pd.Series[Any], dated: Flags) -> Iterator[tuple[str, Flags]]:
+def _masks_by_kind(column: pd.Series[Any], dated: Flags) -> Iterator[tuple[str, Flags]]:
     """Yield each kind of event, with a boolean mask. If there are too many kinds, the rarest are merged."""
     kinds = column.astype("category")  # these are faster to compare
     counts = column[dated].value_counts()

@@ -20,15 +20,15 @@ from snapkit.investigate.triage.acl_records import as_role
 
 def describe_grant(table: str, key: Key, earlier: bytes | None, record: bytes, mask: Mask) -> str:
     """Return `job shop/web may now read logs in namespace shop`. `earlier` is None for a new object."""
-    return mask_credentials(_difference(table, key, earlier, record, mask), mask)
+    return mask_credentials(_describe_grant_change(table, key, earlier, record, mask), mask)
 
 
 def masked_fields(table: str, record: bytes, mask: Mask) -> Any:
     return to_json(unpack(record), BY_TABLE[table].type, mask)
 
 
-def _difference(table: str, key: Key, earlier: bytes | None, record: bytes, mask: Mask) -> str:
-    grant = _grant(table, key, record, mask)
+def _describe_grant_change(table: str, key: Key, earlier: bytes | None, record: bytes, mask: Mask) -> str:
+    grant = _describe_grant(table, key, record, mask)
     if earlier is None:
         return grant
     if content_of(earlier) == content_of(record):
@@ -37,10 +37,10 @@ def _difference(table: str, key: Key, earlier: bytes | None, record: bytes, mask
         if attached_workload(earlier) != attached_workload(record):
             return f"{grant} (before, the policy was attached to {attached_workload(earlier) or 'no job'})"
         if change := compare_policies(earlier, record):
-            return "; ".join(_changed_permissions(_holders(key, record), change, mask))
+            return "; ".join(_changed_permissions(_describe_holders(key, record), change, mask))
     if table == "acl_roles" and (changes := _changed_policies(earlier, record)):
         return changes
-    earlier_grant = _grant(table, key, earlier, mask)
+    earlier_grant = _describe_grant(table, key, earlier, mask)
     if grant == earlier_grant or table == "acl_policies":
         return f"{grant} ({'; '.join(change_lines(changes_of(table, earlier, record), mask))})"
     return f"{grant} (before: {earlier_grant})"
@@ -63,19 +63,19 @@ def _changed_permissions(holders: str, change: PermissionChange, mask: Mask) -> 
         yield f"the policy {'now' if denial.is_added else 'no longer'} denies {denial.objects(mask)}"
 
 
-def _grant(table: str, key: Key, record: bytes, mask: Mask) -> str:
+def _describe_grant(table: str, key: Key, record: bytes, mask: Mask) -> str:
     if table != "acl_policies":
         return _grant_of_fields(table, masked_fields(table, record, mask))
     permissions = compare_policies(None, record)
     if permissions is None:
-        return f"the rules can't be read, so it is unknown what {_holders(key, record)} may do"
+        return f"the rules can't be read, so it is unknown what {_describe_holders(key, record)} may do"
     allowed = "; ".join(f"may {grant.describe(mask)}" for grant in permissions.gained)
-    clauses = [f"{_holders(key, record)} {allowed or 'may do nothing through this policy'}"]
+    clauses = [f"{_describe_holders(key, record)} {allowed or 'may do nothing through this policy'}"]
     clauses += [f"the policy denies {denial.objects(mask)}" for denial in permissions.denials]
     return "; ".join(clauses)
 
 
-def _holders(key: Key, policy: bytes) -> str:
+def _describe_holders(key: Key, policy: bytes) -> str:
     if key == (ANONYMOUS,):
         return "everybody, even without a token,"
     return attached_workload(policy) or "tokens with the policy"

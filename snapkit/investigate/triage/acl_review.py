@@ -53,20 +53,20 @@ class AclReview:
     def rows(self, *, with_unchanged: bool) -> Iterator[RotationRow]:
         """Yield the objects that differ from the baseline. `with_unchanged` adds all other ways in without a token."""
         for table in _KINDS:
-            written = self._writes(table)
+            written = self._writes_by_object(table)
             current = [writes for writes in written.values() if writes and self._is_valid(writes[-1])]
             times = self._times.describe([writes[-1] for writes in current])
             for writes, when in zip(current, times, strict=True):
                 key, record = writes[-1].key, writes[-1].after or b""
                 differs = content_of(self._in_baseline(table, key)) != content_of(record)
                 if differs or table == "acl_tokens" or _is_way_in(table, key, record):
-                    yield self._row(table, key, record, when, self._written_by(writes))
+                    yield self._review_row(table, key, record, when, self._written_by(writes))
             if with_unchanged and self._states:
                 for key, stored in self._states[-1].records(table).items():
                     if key not in written and _is_way_in(table, key, bytes(stored)):
-                        yield self._row(table, key, bytes(stored), "", "no change seen, but a way back in")
+                        yield self._review_row(table, key, bytes(stored), "", "no change seen, but a way back in")
 
-    def _writes(self, table: str) -> dict[Key, list[Action]]:
+    def _writes_by_object(self, table: str) -> dict[Key, list[Action]]:
         """Return the writes of each object in the period, the oldest first. An object that was deleted has none."""
         by_key: dict[Key, list[Action]] = defaultdict(list)
         for action in find_actions(self._given, self._log, between=True, routine=True, selection=Selection(table)):
@@ -77,7 +77,7 @@ class AclReview:
             elif not action.doubt:
                 by_key[action.key] = []
         if self._baseline is not None:
-            for action in _restored(table, self._states):
+            for action in _restored_object_actions(table, self._states):
                 by_key[action.key] = by_key[action.key] or [action]
         return by_key
 
@@ -117,7 +117,7 @@ class AclReview:
                 names[key_text(key)] = str(masked_fields("acl_roles", bytes(role), self._mask).get("Name"))
         return {id_: name for id_, name in names.items() if id_}
 
-    def _row(self, table: str, key: Key, record: bytes, when: str, why: str) -> RotationRow:
+    def _review_row(self, table: str, key: Key, record: bytes, when: str, why: str) -> RotationRow:
         kind = _KINDS[table]
         own_name = masked_fields(table, record, self._mask).get("Name")
         name = key_text(key)
@@ -144,7 +144,7 @@ def _is_way_in(table: str, key: Key, record: bytes) -> bool:
     return table in ("acl_auth_methods", "acl_binding_rules")
 
 
-def _restored(table: str, states: Sequence[Snapshot]) -> Iterator[Action]:
+def _restored_object_actions(table: str, states: Sequence[Snapshot]) -> Iterator[Action]:
     """Yield the objects that a restore brought back. They differ from the oldest snapshot, but have no newer index."""
     oldest, newest = states[0], states[-1]
     period = (oldest.meta.index or 0, newest.meta.index or 0)

@@ -52,23 +52,23 @@ class DecidingValues:
         if action.table == "acl_binding_rules" and not action.was_overwritten:
             fields = [change for change in action.changes if change.path != "Selector"]  # It has its own lines.
             changes = (*change_lines(fields, self._mask), *text.insights)
-        additions = [mask_credentials(line, self._mask) for line in self._additions(action)]
+        additions = [mask_credentials(line, self._mask) for line in self._describe_additions(action)]
         return replace(text, changes=(*additions, *changes), notes=notes)
 
-    def _additions(self, action: Action) -> Sequence[str]:
+    def _describe_additions(self, action: Action) -> Sequence[str]:
         if action.table == "acl_binding_rules":
-            return list(self._binding(action))
+            return list(self._describe_selector_change(action))
         if action.after is None or action.was_overwritten:
             return []
         if action.action == Verb.DISPATCHED:
-            return self._dispatch(action, action.after)
+            return self._describe_dispatch(action, action.after)
         if action.action == Verb.REGISTERED and action.before is None and self._mask is not None:
-            return self._programs(action.after)  # With secrets, the common text has them.
+            return self._describe_programs(action.after)  # With secrets, the common text has them.
         if action.action == Verb.CREATED and action.table in _WITH_INITIAL_VALUES:
             return list(self._initial_values(action.table, action.after))
         return []
 
-    def _programs(self, job: bytes) -> list[str]:
+    def _describe_programs(self, job: bytes) -> list[str]:
         settings = task_settings(job, self._mask)
         programs = dict.fromkeys(f'{field_label(path)} "{shorten(value, MAX_LENGTH)}"' for path, value in settings)
         return [f"The job is set to run the {program}." for program in programs]
@@ -79,7 +79,7 @@ class DecidingValues:
             if change.path not in ("ID", "Name") and (line := value_line(change, self._mask)):
                 yield line
 
-    def _binding(self, action: Action) -> Iterator[str]:
+    def _describe_selector_change(self, action: Action) -> Iterator[str]:
         """Yield how the selector of a binding rule changed."""
         if action.after is None or (action.was_overwritten and action.action != Verb.RESTORED):
             return
@@ -90,7 +90,7 @@ class DecidingValues:
 
     # -- dispatches
 
-    def _dispatch(self, action: Action, run: bytes) -> list[str]:
+    def _describe_dispatch(self, action: Action, run: bytes) -> list[str]:
         """Return a sentence on the parameters in which a run differs from the other runs of its job, if any."""
         parameters = parameters_of(run)
         unusual = []

@@ -72,7 +72,7 @@ def finding_rows(findings: Sequence[TriageFinding], axis: Axis) -> list[FindingR
             rows.append(FindingRow(number, finding, finding.when, axis.blank_lane()))
             continue
         when = axis.when(start.earliest, start.latest)
-        rows.append(FindingRow(number, finding, when, _lane(finding, start, axis)))
+        rows.append(FindingRow(number, finding, when, _finding_lane(finding, start, axis)))
     return rows
 
 
@@ -97,7 +97,7 @@ def fold_title(rows: Sequence[FindingRow], limit: int | None) -> str:
     return title
 
 
-def _lane(finding: TriageFinding, start: Event, axis: Axis) -> list[Cell]:
+def _finding_lane(finding: TriageFinding, start: Event, axis: Axis) -> list[Cell]:
     first = Mark(axis.position(start.raft_index), start.verb)
     end = finding.end
     if end is None:

@@ -59,7 +59,7 @@ class FindingWriter:
 
         is_live_gain = rule.id != "rights-put-back" and self._access.gain_lasts(action)
         start = action if is_live_gain else self._start(action)
-        undoing = self._undoing(start)
+        undoing = self._undoing_action(start)
         entries = self._entries(actions, start, undoing)
         remaining = self._access.remaining_lines(start) if undoing or rule.id in _TEMPORARY else []
         entries[-1] = entries[-1]._replace(details=(*entries[-1].details, *remaining))
@@ -69,7 +69,7 @@ class FindingWriter:
             entries += [self._same_change(write, action) for write in writes]
 
         subject = cluster.name(action)
-        named_title = self._title(rule, action)
+        named_title = self._finding_title(rule, action)
         if others:
             subject += f" and {len(others):,} more"
             named_title += f" (the same for {counted(len(others), f'more {noun(action.table)}')})"
@@ -80,13 +80,13 @@ class FindingWriter:
         also = "; ".join(dict.fromkeys(match.rule.title for match in other_matches))
         all_matches = [match for score in group for match in score.matches]
         decisive = [match for match in all_matches if match.is_hard_evidence] or all_matches
-        exposure = self._exposure(group[0], action)
+        exposure = self._object_exposure(group[0], action)
         if exposure is not None and exposure.is_history:  # Its cleanup does not make it recent.
             decisive = [match for match in decisive if match.action.after is not None] or decisive
         command, code = next_step(rule, action, self._holders.get(action), cluster.snapshots, cluster.log)
         tokens = filter(None, map(texts.token, (*actions, *other_actions)))
-        outcome, end = self._outcome(start, others)
-        ended = tuple(score.matches[0].action.key for score in group if not self._remains(score))
+        outcome, end = self._shared_outcome(start, others)
+        ended = tuple(score.matches[0].action.key for score in group if not self._is_still_present(score))
         if ended and not others and outcome == "changed again" and registers_job(start):
             end = self._outcomes.ending(start, self._content(group[0])) or end
         return TriageFinding(
@@ -106,7 +106,7 @@ class FindingWriter:
             subject=subject,
             code=code,
             actions=(*actions, *other_actions),
-            checks=_checks([Match(rule, action), *all_matches]),
+            checks=_rule_ids([Match(rule, action), *all_matches]),
             in_baseline=not any(cluster.is_recent(match.action) for match in decisive),
             named_title=named_title,
             benign=rule.benign,
@@ -123,7 +123,7 @@ class FindingWriter:
             ended=ended,
         )
 
-    def _remains(self, score: ObjectScore) -> bool:
+    def _is_still_present(self, score: ObjectScore) -> bool:
         """Whether a job still has some of the content that its flagged versions added, or else the main change."""
         start = self._start(score.matches[0].action)
         return registers_job(start) and self._outcomes.remains(start, self._content(score))
@@ -131,7 +131,7 @@ class FindingWriter:
     def _content(self, score: ObjectScore) -> set[Indicator]:
         return {each for match in score.described for each in self._finder.content.indicators(match.action)}
 
-    def _title(self, rule: Rule, action: Action) -> str:
+    def _finding_title(self, rule: Rule, action: Action) -> str:
         name = _short_name(action) or object_name(action, self._cluster.distinct_names)
         return rule.title_for(name, self._texts.entry(action).clause)
 
@@ -140,9 +140,9 @@ class FindingWriter:
             # `Policy p grants less than before` would seem to contradict the finding that it granted more.
             reverts_permissions = action == undoing and action.changes_permissions and action.action == Verb.CHANGED
             if not rule.restates_action and not reverts_permissions:
-                yield self._title(rule, action)
+                yield self._finding_title(rule, action)
 
-    def _undoing(self, start: Action) -> Action | None:
+    def _undoing_action(self, start: Action) -> Action | None:
         """Return the action that undid a change. The purge of a job that had already ended undid nothing."""
         outcome, end = self._outcomes.of(start)
         if outcome != "undone" or end is None or end.may_be_collected:
@@ -185,7 +185,7 @@ class FindingWriter:
         entry = self._texts.entry(other)
         shared = () if other.is_unclear or other.doubt else self._texts.entry(first).details
         details = [line for line in entry.details if line not in shared]
-        if undoing := self._undoing(other):  # Otherwise, only the first object's change would seem to be undone.
+        if undoing := self._undoing_action(other):  # Otherwise, only the first object's change would seem to be undone.
             details.append(f"This change was undone {self._texts.entry(undoing).time}.")
         return entry._replace(details=tuple(details))
 
@@ -199,7 +199,7 @@ class FindingWriter:
             events.append(event._replace(verb="reverted") if self._is_revert(action) else event)
         return tuple(events)
 
-    def _exposure(self, score: ObjectScore, action: Action) -> Exposure | None:
+    def _object_exposure(self, score: ObjectScore, action: Action) -> Exposure | None:
         """Return the exposure of an object, with its readers in the snapshots that have this version."""
         exposure = self._exposures.of(score.matches)
         holder = self._holders.get(action)
@@ -253,7 +253,7 @@ class FindingWriter:
             return undone
         return action
 
-    def _outcome(self, start: Action, others: Sequence[Action]) -> tuple[Outcome, Action | None]:
+    def _shared_outcome(self, start: Action, others: Sequence[Action]) -> tuple[Outcome, Action | None]:
         """Return what became of a change, if the same became of it in the other objects of the finding."""
         outcome, end = self._outcomes.of(start)
         if end is None and self._is_revert(start):  # It would read as if the reverted change were still there.
@@ -282,7 +282,7 @@ def _short_name(action: Action) -> str:
     return f"job {short_job_name(key_text(action.key))}"
 
 
-def _checks(matches: Sequence[Match]) -> tuple[str, ...]:
+def _rule_ids(matches: Sequence[Match]) -> tuple[str, ...]:
     """Return the distinct rule IDs of the matches."""
     ids = [id_ for rule, action, *_ in matches for id_ in with_old_ids(rule.id, action.table, action.action.value)]
     return tuple(f"triage.{id_}" for id_ in dict.fromkeys(ids))

@@ -57,11 +57,11 @@ class GrantedAccess:
             uses = self._of_new_logins(grant, [rule for rule in rules if rule.get("AuthMethod") == name])
         else:
             permissions = self._finder.objects.gained_by(grant)
-            writes = [write for holder in self._holders(grant) for write in self._by_author.get(holder, ())]
+            writes = [write for holder in self._authors_with_grant(grant) for write in self._by_author.get(holder, ())]
             uses = [write for write in writes if _needs_one_of(permissions, write)]
             if name != ANONYMOUS:  # A request without a token has no other policy.
                 # An author who had done the same before the grant did not need it.
-                uses = [write for write in uses if self._first_of_kind[_kind(write)] > grant.limits[0]]
+                uses = [write for write in uses if self._first_of_kind[_permission_key(write)] > grant.limits[0]]
         return [use for use in uses if use.latest_index > grant.limits[0]]
 
     def _of_new_logins(self, grant: Action, rules: Sequence[Mapping[str, Any]]) -> Sequence[Action]:
@@ -92,18 +92,18 @@ class GrantedAccess:
             return token.type == "management"
         names = set(token.policies)
         if rule.get("BindType") == "role":
-            names = {self._role(id_).Name for id_ in token.roles}
+            names = {self._get_role(id_).Name for id_ in token.roles}
         prefix, interpolation, _ = str(rule.get("BindName")).partition("${")
         return any(name.startswith(prefix) for name in names) if interpolation else prefix in names
 
-    def _holders(self, grant: Action) -> list[str]:
+    def _authors_with_grant(self, grant: Action) -> list[str]:
         """Return the authors that have a role or a policy."""
         name = str(grant.key[0])
         if grant.table == "acl_roles":
             return [accessor for accessor, token in self._tokens.items() if name in token.roles]
         roles = set()
         for id_ in self._records("acl_roles"):
-            if name in self._role(id_).policy_names:
+            if name in self._get_role(id_).policy_names:
                 roles.add(id_)
         holders = [
             accessor for accessor, token in self._tokens.items() if name in token.policies or roles & token.roles
@@ -116,7 +116,7 @@ class GrantedAccess:
             holders += [author for author in self._by_author if matches(tasks, job_of_run(author))]
         return holders
 
-    def _role(self, id_: str) -> Role:
+    def _get_role(self, id_: str) -> Role:
         return as_role(self._records("acl_roles").get(id_))
 
     @cached_property
@@ -135,30 +135,30 @@ class GrantedAccess:
     def _by_author(self) -> Mapping[str, Sequence[Action]]:
         actions = defaultdict(list)
         for action in self._cluster.actions:
-            actions[_author(action)].append(action)
+            actions[_action_author(action)].append(action)
         return actions
 
     @cached_property
     def _first_of_kind(self) -> Mapping[Hashable, int]:
-        """The index of the first write of each `_kind()`, also before the baseline."""
+        """The index of the first write of each `_permission_key()`, also before the baseline."""
         first: dict[Hashable, int] = {}
         for action in self._cluster.user_actions:
-            first.setdefault(_kind(action), action.latest_index)
+            first.setdefault(_permission_key(action), action.latest_index)
         return first
 
 
-def _author(action: Action) -> str:
+def _action_author(action: Action) -> str:
     author = action.accessor or action.sender
     if not author and token_in_version(action) == ANONYMOUS:
         return ANONYMOUS
     return author
 
 
-def _kind(write: Action) -> Hashable:
+def _permission_key(write: Action) -> Hashable:
     """Return the author of a write, and what decides the permission that it needs."""
     # The permissions on variables depend on their paths.
     where = write.key if write.table == "variables" else write.key[:1]
-    return _author(write), write.action, write.table, where
+    return _action_author(write), write.action, write.table, where
 
 
 def _needs_one_of(permissions: Iterable[Permission], write: Action) -> bool:

@@ -25,7 +25,7 @@ _OPERATIONAL = frozenset({
 
 def new_job_reason(job: bytes, mask: Mask) -> str:
     """Return what a job runs: `new job with driver docker, image redis:7`."""
-    parts = [f"driver {task.get('Driver')}" for task in _tasks(job)]
+    parts = [f"driver {task.get('Driver')}" for task in _iter_tasks(job)]
     parts += [f"{path.rpartition('.')[2]} {value}" for path, value in task_settings(job, mask)]
     if _unverified_artifacts(job):
         parts.append("an artifact without a checksum")
@@ -42,7 +42,7 @@ def changed_job_reason(before: bytes, after: bytes, mask: Mask, *, only_groups: 
         setting = ChangedSetting(change.path, *split_path("jobs", change.path), *change.values(None))
         if only_groups and not setting.field.startswith("TaskGroups"):
             continue
-        if not _counts(setting, after):
+        if not _is_relevant(setting, after):
             continue
         if setting.is_release_number:
             of_release.append(change)
@@ -51,7 +51,7 @@ def changed_job_reason(before: bytes, after: bytes, mask: Mask, *, only_groups: 
     return list_of_changes(parts + change_lines(others + of_release, mask))
 
 
-def _counts(setting: ChangedSetting, job: bytes) -> bool:
+def _is_relevant(setting: ChangedSetting, job: bytes) -> bool:
     if setting.field.startswith(f"{TASKS}.Config"):
         return True
     if setting.is_metadata:  # It can be part of a command, an image or a template.
@@ -68,7 +68,7 @@ def list_of_changes(changes: Sequence[str]) -> str:
     return "; ".join(shown)
 
 
-def _tasks(job: bytes) -> Iterator[Any]:
+def _iter_tasks(job: bytes) -> Iterator[Any]:
     for group in maps(json_of("jobs", job), "TaskGroups"):
         yield from maps(group, "Tasks")
 
@@ -82,7 +82,7 @@ def _woken_groups(before: bytes, after: bytes) -> list[str]:
 def _unverified_artifacts(job: bytes) -> set[str]:
     """Return the sources of the artifacts that have no checksum."""
     sources = set()
-    for task in _tasks(job):
+    for task in _iter_tasks(job):
         for artifact in maps(task, "Artifacts"):
             source = str(artifact.get("GetterSource"))
             options = dict(entries(artifact, "GetterOptions"))

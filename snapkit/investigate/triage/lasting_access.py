@@ -70,15 +70,17 @@ class LastingAccess:
 
     def gain_lasts(self, write: Action) -> bool:
         """Whether some of the access that a write granted is granted in the end."""
-        return _is_comparable(write) and bool(self._lasting(write, write.before, write.after))
+        return _is_comparable(write) and bool(self._lasting_gains(write, write.before, write.after))
 
     def loss_is_back(self, write: Action) -> bool:
         """Whether some of the access that a write removed is granted in the end."""
-        return _is_comparable(write) and bool(self._lasting(write, write.after, write.before))
+        return _is_comparable(write) and bool(self._lasting_gains(write, write.after, write.before))
 
     def write_access_is_back(self, write: Action) -> bool:
         """Whether some of the write access that a write removed is granted in the end."""
-        return _is_comparable(write) and any(gain.is_write for gain in self._lasting(write, write.after, write.before))
+        return _is_comparable(write) and any(
+            gain.is_write for gain in self._lasting_gains(write, write.after, write.before)
+        )
 
     def is_only_a_return(self, write: Action) -> bool:
         """Whether a revert, or the deletion of a new object, ended no temporary access, and left some granted."""
@@ -86,20 +88,22 @@ class LastingAccess:
             return False
         if write.is_revert:
             # Access that the object had at first was not temporary, even if this write removed it.
-            ended = self._ended(write, write.after, write.before)
-            was_temporary = _overlapping(ended, self._gains(write.table, self._first(write), write.before))
+            ended = self._ended_gains(write, write.after, write.before)
+            was_temporary = _overlapping_gains(
+                ended, self._gains(write.table, self._first_version(write), write.before)
+            )
             return not was_temporary and (self.gain_lasts(write) or self.loss_is_back(write))
         deletion = self._cluster.deletion_after(write, write.table, write.key)
         if write.action != Verb.CREATED or deletion is None or not self.gain_lasts(write):
             return False
-        return not any(self._ended(write, None, version) for version in (write.after, deletion.before))
+        return not any(self._ended_gains(write, None, version) for version in (write.after, deletion.before))
 
     def leaves_access(self, write: Action) -> bool:
         """Whether all that a write granted is granted in the end or, if it granted nothing, some of what it removed."""
         if not _is_comparable(write):
             return False
         if self._gains(write.table, write.before, write.after):
-            return self.gain_lasts(write) and not self._ended(write, write.before, write.after)
+            return self.gain_lasts(write) and not self._ended_gains(write, write.before, write.after)
         return self.loss_is_back(write)
 
     def earlier_removal(self, write: Action) -> Action | None:
@@ -113,11 +117,11 @@ class LastingAccess:
         else:
             history = self._cluster.history.get((write.table, write.key), ())
             earlier = [each for each in history if each.latest_index < write.latest_index][-MAX_EARLIER:]
-        lasting = self._lasting(write, write.before, write.after) if earlier else []
+        lasting = self._lasting_gains(write, write.before, write.after) if earlier else []
         if not lasting:
             return None
         for each in filter(_is_comparable, reversed(earlier)):
-            if each.before and _overlapping(lasting, self._gains(write.table, each.after, each.before)):
+            if each.before and _overlapping_gains(lasting, self._gains(write.table, each.after, each.before)):
                 return each
         return None
 
@@ -125,9 +129,9 @@ class LastingAccess:
         """Return what the object of a write grants in the end, and did not grant at first."""
         if not _is_comparable(write):
             return []
-        first = self._first(write) if write.before else None
+        first = self._first_version(write) if write.before else None
         lines = []
-        for final in self._finals(write):
+        for final in self._final_versions(write):
             if not self._gains(write.table, first, final):
                 continue
             grants = compare_acls(self._access(write.table, first).acl, self._access(write.table, final).acl).gained
@@ -138,7 +142,7 @@ class LastingAccess:
             lines.insert(0, f"Another {noun(write.table)} has taken its place.")
         return list(dict.fromkeys(lines))
 
-    def _first(self, write: Action) -> bytes | None:
+    def _first_version(self, write: Action) -> bytes | None:
         """Return the version of an object at the baseline, or else its first one."""
         history = self._cluster.history.get((write.table, write.key), ())
         baseline = self._cluster.baseline if self._cluster.is_recent(write) else 0
@@ -146,38 +150,38 @@ class LastingAccess:
         first = next(filter(_is_comparable, history[start:]), write)
         return first.before or first.after
 
-    def _ended(self, write: Action, without: bytes | None, with_it: bytes | None) -> list[_Gain]:
+    def _ended_gains(self, write: Action, without: bytes | None, with_it: bytes | None) -> list[_Gain]:
         """Return the access that only the second of two versions grants, as far as the final version does not."""
         gains = self._gains(write.table, without, with_it)
-        for final in self._finals(write):
-            gains = _overlapping(gains, self._gains(write.table, final, with_it))
+        for final in self._final_versions(write):
+            gains = _overlapping_gains(gains, self._gains(write.table, final, with_it))
         return gains
 
-    def _lasting(self, write: Action, without: bytes | None, with_it: bytes | None) -> list[_Gain]:
+    def _lasting_gains(self, write: Action, without: bytes | None, with_it: bytes | None) -> list[_Gain]:
         """Return the access that only the second of two versions grants, as far as the final version does too."""
         gains = self._gains(write.table, without, with_it)
         if not gains:
             return []
-        final = [gain for record in self._finals(write) for gain in self._gains(write.table, without, record)]
-        return _overlapping(gains, final)
+        final = [gain for record in self._final_versions(write) for gain in self._gains(write.table, without, record)]
+        return _overlapping_gains(gains, final)
 
     # -- the final state
 
-    def _finals(self, write: Action) -> list[bytes]:
+    def _final_versions(self, write: Action) -> list[bytes]:
         """Return the final version of the object of a write, or else the objects that have replaced it."""
         if final := self._final_records(write.table).get(write.key):
             return [bytes(final)]
         if write.table not in _IDENTITY:
             return []
         record = write.after or write.before
-        successors = self._by_identity(write.table).get(_identity(write.table, record), {})
+        successors = self._by_identity(write.table).get(_identifying_fields(write.table, record), {})
         if write.table == "acl_roles":
             return list(successors.values())
         # Many rules bind the same name. Only a new one for some of the same logins replaces another.
         new = [each for key, each in successors.items() if (write.table, key) in self._cluster.created]
-        return [each for each in new if _overlapping(self._logins(record), self._logins(each))]
+        return [each for each in new if _overlapping_gains(self._login_gains(record), self._login_gains(each))]
 
-    def _logins(self, rule: bytes | None) -> list[_Gain]:
+    def _login_gains(self, rule: bytes | None) -> list[_Gain]:
         return [gain for gain in self._gains("acl_binding_rules", None, rule) if gain.kind.startswith("login ")]
 
     def _find_final_records(self, table: str) -> Mapping[Key, Buffer]:
@@ -195,7 +199,7 @@ class LastingAccess:
     def _index_by_identity(self, table: str) -> Mapping[tuple[str, ...], Mapping[Key, bytes]]:
         records: dict[tuple[str, ...], dict[Key, bytes]] = {}
         for key, record in self._final_records(table).items():
-            records.setdefault(_identity(table, bytes(record)), {})[key] = bytes(record)
+            records.setdefault(_identifying_fields(table, bytes(record)), {})[key] = bytes(record)
         return records
 
     # -- the access of one version
@@ -224,12 +228,12 @@ class LastingAccess:
             workload = attached_workload(record)
             return _Access(acl_of(record), frozenset({(workload, frozenset[str]())} if workload else ()))
         if table == "acl_roles":
-            return _Access(self._acl(as_role(record).policy_names))
+            return _Access(self._final_acl(as_role(record).policy_names))
         if table == "acl_tokens":
             token = as_token(record)
             roles = [self._final_records("acl_roles").get((link.ID,)) for link in token.Roles or ()]
             names = {*(token.Policies or ()), *(name for role in roles for name in as_role(role).policy_names)}
-            return _Access(self._acl(names), is_management=token.is_management)
+            return _Access(self._final_acl(names), is_management=token.is_management)
         if table == "acl_binding_rules":
             return self._of_binding_rule(json_of(table, record))
         return _Access(acl_of(), frozenset(_ways_of_auth_method(json_of(table, record))))
@@ -237,7 +241,7 @@ class LastingAccess:
     def _of_binding_rule(self, rule: Mapping[str, Any]) -> _Access:
         name = str(rule.get("BindName") or "")
         selector = str(rule.get("Selector") or "")
-        ways = {(f"login {rule.get('AuthMethod')}", terms) for terms in _alternatives(selector)}
+        ways = {(f"login {rule.get('AuthMethod')}", terms) for terms in _split_selector(selector)}
         policies = {name} if rule.get("BindType") == "policy" else set()
         if rule.get("BindType") == "role":
             for role in self._by_identity("acl_roles").get((name,), {}).values():
@@ -245,9 +249,9 @@ class LastingAccess:
         if "${" in name:  # A claim of the login completes the name.
             ways.add((f"{rule.get('BindType')} {name}", frozenset()))
         is_management = rule.get("BindType") == "management"
-        return _Access(self._acl(policies), frozenset(ways), is_management)
+        return _Access(self._final_acl(policies), frozenset(ways), is_management)
 
-    def _acl(self, names: set[str]) -> Acl:
+    def _final_acl(self, names: set[str]) -> Acl:
         """Return what some policies grant in the end. One that does not exist grants nothing."""
         records = (self._final_records("acl_policies").get((name,)) for name in sorted(names))
         return acl_of(*(bytes(record) for record in records if record is not None))
@@ -262,17 +266,17 @@ def _is_comparable(write: Action) -> bool:
     return write.after is not None and (write.before is not None or write.action == Verb.CREATED)
 
 
-def _overlapping(gains: list[_Gain], others: list[_Gain]) -> list[_Gain]:
+def _overlapping_gains(gains: list[_Gain], others: list[_Gain]) -> list[_Gain]:
     same = set(others)
     return [gain for gain in gains if gain in same or any(map(gain.overlaps, others))]
 
 
-def _identity(table: str, record: bytes | None) -> tuple[str, ...]:
+def _identifying_fields(table: str, record: bytes | None) -> tuple[str, ...]:
     fields = json_of(table, record)
     return tuple(str(fields.get(name) or "") for name in _IDENTITY[table])
 
 
-def _alternatives(selector: str) -> list[frozenset[str]]:
+def _split_selector(selector: str) -> list[frozenset[str]]:
     """Return the terms of each alternative in a selector. One with parentheses counts as a single term."""
     selector = " ".join(selector.split())
     if "(" in selector:

@@ -121,7 +121,7 @@ class Outcomes:
             return self._restores_items(write, change)
         changed = {field.path for field in change.changes} - {"Hash"}
         remaining = {field.path for field in changes_of(change.table, change.before, write.after)}
-        return bool(changed) and not _overlap(changed, remaining)
+        return bool(changed) and not _paths_overlap(changed, remaining)
 
     def _restores_items(self, write: Action, change: Action) -> bool:
         original = self._cluster.items(change.before)
@@ -142,10 +142,10 @@ def _has_change(job: bytes, change: Action, content: set[Indicator]) -> bool:
     if content:
         return not content.isdisjoint(job_content(job))
     changed = {each.path for each in changed_settings(change) if not each.is_release and not each.is_metadata}
-    return _overlap(changed, {field.path for field in changes_of("jobs", change.before, job)})
+    return _paths_overlap(changed, {field.path for field in changes_of("jobs", change.before, job)})
 
 
-def _overlap(paths: set[str], others: set[str]) -> bool:
+def _paths_overlap(paths: set[str], others: set[str]) -> bool:
     """Whether two sets of paths share a field. A path includes the fields below it."""
     for path in paths:
         for other in others:

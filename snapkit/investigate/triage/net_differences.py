@@ -138,29 +138,31 @@ class _Comparison:
             "nodes": self._node,
             "acl_auth_methods": self._auth_method,
             "acl_binding_rules": self._binding_rule,
-            "acl_roles": self._role,
-            "acl_policies": self._policy,
-            "namespaces": self._namespace,
-            "jobs": self._job,
+            "acl_roles": self._describe_role,
+            "acl_policies": self._describe_policy,
+            "namespaces": self._describe_namespace,
+            "jobs": self._describe_job,
         }
         for table, reason_of in reasons.items():
             rows = []
             records = tables[table] if table in tables else self._current.records(table)
             for key, before, after in differing(self._baseline.records(table), records):
-                reason = self._deleted(table, key, before) if after is None else reason_of(key, before, after)
+                reason = self._describe_deletion(table, key, before) if after is None else reason_of(key, before, after)
                 if reason:
-                    rows.append(self._row(table, key, after or before, reason, is_new=before is None))
+                    rows.append(self._make_difference(table, key, after or before, reason, is_new=before is None))
             yield from sorted(rows, key=lambda row: (not row.is_new, row.name))
 
-    def _row(self, table: str, key: Key, record: bytes | None, reason: str, *, is_new: bool) -> NetDifference:
+    def _make_difference(
+        self, table: str, key: Key, record: bytes | None, reason: str, *, is_new: bool
+    ) -> NetDifference:
         name = key_text(key)
         if table in ("nodes", "acl_roles"):
             name = str(json_of(table, record).get("Name") or name)
         index = index_of(record, _INDEX_FIELDS.get(table, "ModifyIndex"))
         digest = _node_digest(record) if table == "nodes" else ""
-        return NetDifference(table, key, self._shown(name), is_new, self._shown(reason), index, digest)
+        return NetDifference(table, key, self._mask_line(name), is_new, self._mask_line(reason), index, digest)
 
-    def _shown(self, text: str) -> str:
+    def _mask_line(self, text: str) -> str:
         return plain_line(mask_credentials(text, self._mask))
 
     # -- nodes
@@ -201,39 +203,39 @@ class _Comparison:
 
     # -- ACL objects
 
-    def _grant(self, table: str, key: Key, before: bytes | None, after: bytes) -> str:
+    def _describe_grant(self, table: str, key: Key, before: bytes | None, after: bytes) -> str:
         grant = describe_grant(table, key, before, after, self._mask)
         return f"new: {grant or 'grants nothing'}" if before is None else grant
 
     def _auth_method(self, key: Key, before: bytes | None, after: bytes) -> str:
         if before is not None and not changes_of("acl_auth_methods", before, after):
             return ""
-        return self._grant("acl_auth_methods", key, before, after)
+        return self._describe_grant("acl_auth_methods", key, before, after)
 
     def _binding_rule(self, key: Key, before: bytes | None, after: bytes) -> str:
         rule = json_of("acl_binding_rules", after)
-        for known in _objects(self._baseline, "acl_binding_rules"):  # A recovered rule has a new ID.
+        for known in _iter_json_records(self._baseline, "acl_binding_rules"):  # A recovered rule has a new ID.
             if all(known.get(field) == rule.get(field) for field in BINDING_FIELDS):
                 return ""
-        return self._grant("acl_binding_rules", key, before, after)
+        return self._describe_grant("acl_binding_rules", key, before, after)
 
-    def _role(self, key: Key, before: bytes | None, after: bytes) -> str:
+    def _describe_role(self, key: Key, before: bytes | None, after: bytes) -> str:
         role = as_role(after)
         # Binding rules refer to the name, and a recovered role has a new ID.
         known = next((each for each in self._baseline_roles if each.Name == role.Name), None)
         if known is None:
-            return self._grant("acl_roles", key, before, after)
+            return self._describe_grant("acl_roles", key, before, after)
         was, now = known.policy_names, role.policy_names
         policies = self._baseline.records("acl_policies")
         parts = [f"the role now also has the policy {name}" for name in sorted(now - was)]
         for name in sorted(was - now):
-            if denied := _denied(bytes(policies.get((name,), b"")) or None):
+            if denied := _denied_scopes(bytes(policies.get((name,), b"")) or None):
                 parts.append(f"the role lost the policy {name}, which denied {listed(sorted(denied), MAX_PARTS)}")
-            elif self._limited(name, was & now):
+            elif self._restricts_others(name, was & now):
                 parts.append(f"the role lost the policy {name}, which limited a wildcard of another policy")
         return list_of_changes(parts)
 
-    def _limited(self, name: str, others: Iterable[str]) -> bool:
+    def _restricts_others(self, name: str, others: Iterable[str]) -> bool:
         """Whether other policies of the baseline allow more without one. The closest rule overrides a wildcard."""
         policies = self._baseline.records("acl_policies")
         kept = [bytes(policies[other,]) for other in sorted(others) if (other,) in policies]
@@ -244,35 +246,35 @@ class _Comparison:
     def _baseline_roles(self) -> list[Role]:
         return list(map(as_role, self._baseline.records("acl_roles").values()))
 
-    def _policy(self, key: Key, before: bytes | None, after: bytes) -> str:
+    def _describe_policy(self, key: Key, before: bytes | None, after: bytes) -> str:
         if before is None:
-            return self._grant("acl_policies", key, None, after)
+            return self._describe_grant("acl_policies", key, None, after)
         changed = {change.path.partition(".")[0] for change in changes_of("acl_policies", before, after)}
         was, now = acl_of(before), acl_of(after)
         if "JobACL" in changed:
-            return self._grant("acl_policies", key, before, after)
+            return self._describe_grant("acl_policies", key, before, after)
         # Rules that snapkit can't read seem to grant nothing.
         may_be_unreadable = "Rules" in changed and not any(grants.by_name for grants in now.grants.values())
-        if gained(was, now) or may_be_unreadable or _denied(before) - _denied(after):
-            return self._grant("acl_policies", key, before, after)
+        if gained(was, now) or may_be_unreadable or _denied_scopes(before) - _denied_scopes(after):
+            return self._describe_grant("acl_policies", key, before, after)
         return ""
 
-    def _deleted(self, table: str, key: Key, before: bytes | None) -> str:
+    def _describe_deletion(self, table: str, key: Key, before: bytes | None) -> str:
         """Return the limits that the deletion of a policy lifts. No other deletion gives access."""
         if table != "acl_policies":
             return ""
-        denied = _denied(before)
+        denied = _denied_scopes(before)
         if workload := attached_workload(before):
             if denied:
                 return f"the policy was deleted, and no longer denies {listed(sorted(denied), MAX_PARTS)} to {workload}"
-            if self._limited(key_text(key), self._of_same_jobs(key, before)):
+            if self._restricts_others(key_text(key), self._of_same_jobs(key, before)):
                 return f"the policy was deleted, and no longer limits a wildcard in another policy of {workload}"
         if not denied:
             return ""
-        names = {str(rule.get("BindName")) for rule in _objects(self._current, "acl_binding_rules")}
+        names = {str(rule.get("BindName")) for rule in _iter_json_records(self._current, "acl_binding_rules")}
         for role in self._current.records("acl_roles").values():
             names |= as_role(role).policy_names
-        for token in _objects(self._current, "acl_tokens"):
+        for token in _iter_json_records(self._current, "acl_tokens"):
             names.update(map(str, as_list(token.get("Policies"))))
         if key_text(key) not in names:
             return ""
@@ -286,14 +288,14 @@ class _Comparison:
 
     # -- namespaces and jobs
 
-    def _namespace(self, key: Key, before: bytes | None, after: bytes) -> str:
+    def _describe_namespace(self, key: Key, before: bytes | None, after: bytes) -> str:
         if before is None:
             jobs = sorted({job_of_run(job) for namespace, job in self._current_jobs if (namespace,) == key})
             return f"new namespace with {listed(jobs, MAX_PARTS) or 'no job'}"
         changes = [each for each in changes_of("namespaces", before, after) if not each.path.startswith(_DESCRIPTIVE)]
         return list_of_changes(change_lines(changes, self._mask))
 
-    def _job(self, _key: Key, before: bytes | None, after: bytes) -> str:
+    def _describe_job(self, _key: Key, before: bytes | None, after: bytes) -> str:
         if is_dead(after):
             return ""
         if before is None:
@@ -324,11 +326,11 @@ class _Comparison:
         return self._current.records("jobs")
 
 
-def _objects(snapshot: Snapshot, table: str) -> Iterator[dict[str, Any]]:
+def _iter_json_records(snapshot: Snapshot, table: str) -> Iterator[dict[str, Any]]:
     return (json_of(table, bytes(record)) for record in snapshot.records(table).values())
 
 
-def _denied(policy: bytes | None) -> set[str]:
+def _denied_scopes(policy: bytes | None) -> set[str]:
     """Return what a packed policy denies, such as `namespace finance`. That overrides the other policies of a token."""
     denied = set()
     for scope, grants in acl_of(policy).grants.items():

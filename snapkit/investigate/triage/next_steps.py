@@ -78,7 +78,7 @@ def next_step(
     if any(str(part).startswith("-") for part in action.key):  # it would be parsed as an option
         return "", code
     quoted = {name: shlex.quote(value) for name, value in values.items()}
-    quoted["files"] = _files(sources)
+    quoted["files"] = _file_arguments(sources)
     return re.sub(r"{(\w+)}", lambda match: quoted[match[1]], command), code
 
 
@@ -100,7 +100,7 @@ def _in_python(command: str, values: Mapping[str, str], files: Sequence[str], ke
     return steps[0]["python"].format(**literals)
 
 
-def _files(sources: Sequence[str]) -> str:
+def _file_arguments(sources: Sequence[str]) -> str:
     """Return the files as command arguments, or a glob that matches exactly these files.
 
     All files matter, because a reverted change shows only in the snapshots between the first and the last.

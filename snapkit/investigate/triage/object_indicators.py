@@ -60,7 +60,7 @@ class ObjectIndicators:
                 yield from self._of_bootstrap(action)
             case "acl_tokens", Verb.CREATED:
                 yield from self._of_new_token(action)
-            case "acl_tokens", Verb.DELETED if not _expires(action.before):
+            case "acl_tokens", Verb.DELETED if not _token_expires(action.before):
                 yield from self._of_deleted_token(action)
             case "nodes", _:
                 yield from self._of_node(action)
@@ -82,25 +82,25 @@ class ObjectIndicators:
 
     def _of_permissions(self, action: Action) -> Iterator[Indicator]:
         """Yield indicators for the permissions that a policy or a role gained or lost."""
-        was = self._acl(action.table, action.before)
+        was = self._acl_from_record(action.table, action.before)
         if successor := self._cluster.recreations.get(action):
-            indicators = permission_indicators(was, self._acl(action.table, successor.after))
+            indicators = permission_indicators(was, self._acl_from_record(action.table, successor.after))
             yield from (indicator for indicator in indicators if indicator.id == "write-lost")
             return
-        yield from permission_indicators(was, self._acl(action.table, action.after))
+        yield from permission_indicators(was, self._acl_from_record(action.table, action.after))
         if action.before is None and self._cluster.former_version(action) and self.gained_by(action):
             yield Indicator("returned-wider")
         if action.table == "acl_policies":
             yield from workload_indicators(action)
         elif action.action == Verb.CHANGED and action.before is not None and self.access.gain_lasts(action):
-            yield from all_variables_indicators(was, self._acl(action.table, action.after))
+            yield from all_variables_indicators(was, self._acl_from_record(action.table, action.after))
 
     def gained_by(self, action: Action) -> set[Permission]:
         """Return the permissions that an action added to a policy or a role."""
-        was = self._acl(action.table, self._cluster.former_version(action))
-        return gained(was, self._acl(action.table, action.after))
+        was = self._acl_from_record(action.table, self._cluster.former_version(action))
+        return gained(was, self._acl_from_record(action.table, action.after))
 
-    def _acl(self, table: str, record: bytes | None) -> Acl:
+    def _acl_from_record(self, table: str, record: bytes | None) -> Acl:
         """Return the ACL of a packed policy or role."""
         if table == "acl_policies":
             return acl_of(record)
@@ -154,7 +154,7 @@ class ObjectIndicators:
     def _non_expiring_deletions(self) -> Counter[tuple[int, int]]:
         """The number of deleted tokens that never expire, by the interval between two snapshots."""
         deleted = [each for each in self._cluster.actions if (each.table, each.action) == ("acl_tokens", Verb.DELETED)]
-        return Counter(each.between for each in deleted if not _expires(each.before))
+        return Counter(each.between for each in deleted if not _token_expires(each.before))
 
     def _of_new_token(self, action: Action) -> Iterator[Indicator]:
         """Yield indicators for how a token differs from others whose names are equal, apart from digits."""
@@ -270,6 +270,6 @@ class ObjectIndicators:
         return {text(name): key for key, job in jobs for name in _META_REFERENCE.findall(bytes(job))}
 
 
-def _expires(token: bytes | None) -> bool:
+def _token_expires(token: bytes | None) -> bool:
     """Whether a packed token expires. An unknown token is assumed to expire."""
     return token is None or bool(as_token(token).expires_at)

@@ -58,24 +58,24 @@ def acl_of(*policies: bytes | None) -> Acl:
 
 def gained(was: Acl, now: Acl) -> set[Permission]:
     """Return the permissions that only `now` grants. Wildcards count, and so does a `deny` that was removed."""
-    return _permissions(compare_acls(was, now).gained)
+    return _expand_grants(compare_acls(was, now).gained)
 
 
-def _permissions(grants: Iterable[Grant]) -> set[Permission]:
+def _expand_grants(grants: Iterable[Grant]) -> set[Permission]:
     return {Permission(grant.scope, grant.name, capability) for grant in grants for capability in grant.capabilities}
 
 
 def permission_indicators(was: Acl, now: Acl) -> Iterator[Indicator]:
     """Yield indicators for the permission changes of a policy or a role."""
     change = compare_acls(was, now)
-    added, removed = _permissions(change.gained), _permissions(change.lost)
+    added, removed = _expand_grants(change.gained), _expand_grants(change.lost)
     observed = {
         "permission-gained": bool(added),
-        "write-gained": _writes(added),
+        "write-gained": _allows_writes(added),
         "secret-read-gained": any(each.reads_secrets for each in added),
         "cluster-wide-gained": any(each.is_cluster_wide for each in added),
         "exec-gained": any(each.capability in ("alloc-exec", "alloc-node-exec") for each in added),
-        "write-lost": _writes(removed) and not _writes(added),
+        "write-lost": _allows_writes(removed) and not _allows_writes(added),
     }
     return (Indicator(id_) for id_, is_observed in observed.items() if is_observed)
 
@@ -98,7 +98,7 @@ def workload_indicators(action: Action) -> Iterator[Indicator]:
     added = gained(acl_of(action.before if has_same_workload else None), acl_of(action.after))
     outside = [each for each in added if each.scope in ("namespace", "variable") and each.name != namespace]
     workload = public(attached_workload(action.after))
-    if _writes(each for each in outside if each[:2] == ("namespace", "*")):
+    if _allows_writes(each for each in outside if each[:2] == ("namespace", "*")):
         yield Indicator("workload-writes-everywhere", "JobACL", workload)
     if any(each.capability == "snapshot-save" for each in added):
         yield Indicator("workload-saves-snapshots", "JobACL", workload)
@@ -106,5 +106,5 @@ def workload_indicators(action: Action) -> Iterator[Indicator]:
         yield Indicator("workload-crosses-namespaces", "JobACL", workload)
 
 
-def _writes(permissions: Iterable[Permission]) -> bool:
+def _allows_writes(permissions: Iterable[Permission]) -> bool:
     return any(each.is_write for each in permissions)

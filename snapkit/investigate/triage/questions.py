@@ -22,7 +22,7 @@ def questions(findings: Mapping[int, TriageFinding]) -> dict[tuple[int, ...], st
         if finding.is_exposure:
             groups[number].append(number)
         elif number not in by_exposed:
-            groups[_author(finding)].append(number)
+            groups[_finding_author(finding)].append(number)
     sentences = {}
     for author, numbers in groups.items():
         first = findings[numbers[0]]
@@ -42,7 +42,7 @@ def questions(findings: Mapping[int, TriageFinding]) -> dict[tuple[int, ...], st
     return sentences
 
 
-def _author(finding: TriageFinding) -> str:
+def _finding_author(finding: TriageFinding) -> str:
     """Return the token or the task that made a change. Empty if it is unknown."""
     start = finding.start
     if start is None:

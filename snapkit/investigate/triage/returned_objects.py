@@ -25,26 +25,26 @@ def lower_returns(matches: Sequence[Match], cluster: ClusterActions) -> list[Mat
 
     @cache
     def originals(table: str) -> list[Mapping[bytes, Any]]:
-        return [_content(bytes(record)) for record in cluster.snapshots[0].records(table).values()]
+        return [_granting_fields(bytes(record)) for record in cluster.snapshots[0].records(table).values()]
 
     def is_return(action: Action) -> bool:
         if action.table not in _TABLES or action.action not in (Verb.CREATED, Verb.CHANGED):
             return False
         if not cluster.baseline or not cluster.is_recent(action) or action.was_overwritten:
             return False
-        content = _content(action.after)
+        content = _granting_fields(action.after)
         return bool(content) and content in originals(action.table)
 
-    return [_lowered(match) if is_return(match.action) else match for match in matches]
+    return [_lower_severity(match) if is_return(match.action) else match for match in matches]
 
 
-def _content(record: bytes | None) -> Mapping[bytes, Any]:
+def _granting_fields(record: bytes | None) -> Mapping[bytes, Any]:
     """Return the fields that decide what an object grants. Releases differ in the empty fields that they store."""
     fields = content_of(record) or {}
     return {name: value for name, value in fields.items() if value and name not in _ASSIGNED}
 
 
-def _lowered(match: Match) -> Match:
+def _lower_severity(match: Match) -> Match:
     rule = match.rule
     # The warnings about a change are what shows that other permissions applied in between.
     if rule.level == "note" or (rule.level == "warning" and match.action.action == Verb.CHANGED):

@@ -139,7 +139,7 @@ def plan_rotation(
     last = states[-1] if states else None
     if now is None and last is not None:
         now = last.meta.created
-    secrets = _secrets([*lost, *states], token, now) if states and with_secrets else []
+    secrets = _readable_secrets([*lost, *states], token, now) if states and with_secrets else []
     # One of them is the leaked token itself.
     needs_lock_out = token is None or sum(secret.kind in _OF_LOCK_OUT for secret in secrets) > 1
 
@@ -171,7 +171,9 @@ def _discarded_tokens(
 ) -> list[RotationRow]:
     """Return the further tokens in the last backup of lost servers. A restore of that backup makes them valid again."""
     commands = {row.command for row in known}
-    secrets = [each for each in _secrets(lost, token, now) if each.kind == "token" and each.command not in commands]
+    secrets = [
+        each for each in _readable_secrets(lost, token, now) if each.kind == "token" and each.command not in commands
+    ]
     why = f"it is in {lost[-1].meta.source}, from before the restore"
     return [row._replace(why=why) for row in _secret_rows(secrets, lost)]
 
@@ -202,7 +204,7 @@ def _check_row(kind: str, name: str, what: str, why: str, how: str) -> RotationR
 # -- secrets
 
 
-def _secrets(states: Sequence[Snapshot], token: str | None, now: datetime | None) -> list[Secret]:
+def _readable_secrets(states: Sequence[Snapshot], token: str | None, now: datetime | None) -> list[Secret]:
     """Return the secrets that a token could read in any of the snapshots, each once, in the order of rotation."""
     rights_from = states[-1] if token is None else _newest_with(token, states)
     secrets: dict[tuple[str, str], Secret] = {}
@@ -276,8 +278,8 @@ def _is_credential(field: str, text: str) -> bool:
     literal = _REFERENCE.sub(" ", text)
     if names_credential(field):
         return literal.strip().lower() not in _SWITCHES
-    return mask_credentials(literal, _blank, free_text=True) != literal
+    return mask_credentials(literal, _blank_mask, free_text=True) != literal
 
 
-def _blank(_secret: bytes) -> str:
+def _blank_mask(_secret: bytes) -> str:
     return ""

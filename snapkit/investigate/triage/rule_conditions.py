@@ -34,14 +34,14 @@ def check_condition(condition: Condition) -> None:
     tables = [table for table in BY_TABLE if condition.without_known({"Table": table})]
     if not tables:
         raise ValueError("no table meets the condition")
-    constant = condition.fold(partial(_comparison, tables), _junction)
+    constant = condition.fold(partial(_fold_comparison, tables), _fold_junction)
     if constant and not constant.result:
         raise ValueError(constant.reason)
     if not any(condition.without_known({"Action": action}) for action in ACTIONS):
         raise ValueError("no action meets the condition")
 
 
-def _comparison(tables: Sequence[str], path: str, sign: str, value: Any) -> _Constant | None:
+def _fold_comparison(tables: Sequence[str], path: str, sign: str, value: Any) -> _Constant | None:
     comparison = FieldComparison(path, sign, value)
     if path == "Indicators" and sign != "=":
         raise ValueError("write 'ID' in Indicators")
@@ -74,7 +74,7 @@ def _why_missing(path: str, tables: Sequence[str]) -> str:
     return f"unknown field Object.{path}. {hint}"
 
 
-def _junction(word: str, parts: Sequence[_Constant | None]) -> _Constant | None:
+def _fold_junction(word: str, parts: Sequence[_Constant | None]) -> _Constant | None:
     constants = [part for part in parts if part]
     if word == "not":
         return _Constant(not constants[0].result, constants[0].reason) if constants else None

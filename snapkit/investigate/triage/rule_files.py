@@ -46,9 +46,9 @@ class FactFinder:
         self.objects = ObjectIndicators(cluster)
         self.content = NewContent(cluster)
         self.routine = RoutineActions(cluster)
-        self.indicators = cache(self._indicators)  # rules and several sentences need them
+        self.indicators = cache(self._action_indicators)  # rules and several sentences need them
 
-    def _indicators(self, action: Action) -> Sequence[Indicator]:
+    def _action_indicators(self, action: Action) -> Sequence[Indicator]:
         changes = self.jobs.of(action) if action.table == "jobs" else self.objects.of(action)
         return [*self.content.tokens(action), *changes, *self.content.indicators(action)]
 
@@ -179,10 +179,10 @@ def load_rules(folder: str | Path | None = None) -> list[Rule]:
     folder = as_path(folder)
     if path_is_file(folder):
         name = _FILE_NAME.fullmatch(folder.name)
-        return [_rule(name[1] if name else folder.stem, folder.name, _content(folder))]
+        return [_parse_rule(name[1] if name else folder.stem, folder.name, _read_rule_file(folder))]
     paths = [folder / path.name for path in folder.absolute().iterdir()]  # An OSError then says where snapkit looked.
     names = {path: _FILE_NAME.fullmatch(path.name) for path in sorted(paths)}
-    rules = [_rule(name[1], path.name, _content(path)) for path, name in names.items() if name]
+    rules = [_parse_rule(name[1], path.name, _read_rule_file(path)) for path, name in names.items() if name]
     if not rules:
         raise SnapshotError(
             "The directory contains no rules.", str(folder), "Rule files must end in .toml."
@@ -195,7 +195,7 @@ def _built_in_rules() -> Sequence[Rule]:
     return load_rules(Path(str(files(__package__))) / "rules")
 
 
-def _content(path: Path) -> str:
+def _read_rule_file(path: Path) -> str:
     """Return the text of a rule's file."""
     with open_regular(path, follow_links=True) as file:
         content = file.read(MAX_RULE_SIZE + 1)
@@ -207,17 +207,17 @@ def _content(path: Path) -> str:
         raise SnapshotError("The rule is not a text file.", str(path), "Save it as UTF-8.") from error
 
 
-def _rule(id: str, name: str, content: str) -> Rule:
+def _parse_rule(id: str, name: str, content: str) -> Rule:
     """Return the rule in a file, given the file's name and text."""
     try:
-        fields = _fields(tomllib.loads(content))
+        fields = _rule_fields(tomllib.loads(content))
         level = fields["level"]
         if level not in SEVERITIES:
             raise SnapshotError(f"Unknown level {level!r}.", f"rule {name}", f"Use {', '.join(SEVERITIES)}.")
         return Rule(
             id=id,
             level=level,
-            condition=_condition(fields["when"]),
+            condition=_parse_condition(fields["when"]),
             needs_baseline=_is_true(fields.get("needs_baseline", False)),
             at_most=int(fields.get("at_most", 0)),
             weight=int(float(fields.get("weight", 0))),  # Points are floats, so it must fit into one.
@@ -235,7 +235,7 @@ def _rule(id: str, name: str, content: str) -> Rule:
         raise SnapshotError(f"A field has an invalid value ({error}).", f"rule {name}", EXAMPLE) from error
 
 
-def _fields(document: Mapping[str, Any]) -> dict[str, Any]:
+def _rule_fields(document: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields of a rule by name. Raise ValueError for a likely typo in a name."""
     fields = {}
     for written, value in document.items():
@@ -254,7 +254,7 @@ def _is_true(value: object) -> bool:
     return BOOLEANS[word]
 
 
-def _condition(text: str) -> Condition:
+def _parse_condition(text: str) -> Condition:
     """Return the condition of a rule. Raise ValueError if it can never match."""
     condition = parse_condition(text, FACTS)
     check_condition(condition)

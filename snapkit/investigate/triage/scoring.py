@@ -83,16 +83,16 @@ def _ends_access(match: Match, finder: FactFinder) -> bool:
 
 def discounted(matches: Sequence[Match], cluster: ClusterActions) -> list[Match]:
     """Return matches with a lower factor for routine and baseline actions. Hard evidence is never discounted."""
-    routines = Routines((_activity(match), match.action.between[0]) for match in matches)
+    routines = Routines((_recurrence_key(match), match.action.between[0]) for match in matches)
     return [
         match._replace(factor=match.factor * DISCOUNT)
-        if not match.is_hard_evidence and (_activity(match) in routines or not cluster.is_recent(match.action))
+        if not match.is_hard_evidence and (_recurrence_key(match) in routines or not cluster.is_recent(match.action))
         else match
         for match in matches
     ]
 
 
-def _activity(match: Match) -> Hashable:
+def _recurrence_key(match: Match) -> Hashable:
     """Return the key that must recur for a match to be routine: the rule, the token and the object."""
     return match.rule.id, match.action.accessor, match.action.table, match.action.key
 

@@ -59,7 +59,7 @@ class _Text:
 
     def _findings(self) -> Iterator[str]:
         lines = [line for line in self._triage.lines if line.number is not None]
-        shown, left_out = _fitting(lines, len(lines) if self._details else MAX_FINDINGS)
+        shown, left_out = _split_at_limit(lines, len(lines) if self._details else MAX_FINDINGS)
         unexplained = 0
         for line in shown:
             number = line.number or 1
@@ -67,7 +67,7 @@ class _Text:
             is_explained = self._is_explained(number, finding)
             unexplained += not is_explained
             yield ""
-            yield from self._finding(number, finding, is_explained)
+            yield from self._finding_lines(number, finding, is_explained)
         if left_out:
             yield ""
             yield f"Not listed: {counted(len(left_out), 'more finding')}{self._hint}."
@@ -82,7 +82,7 @@ class _Text:
             return True
         return finding.severity == "error" and number <= MAX_EXPLAINED
 
-    def _finding(self, number: int, finding: TriageFinding, is_explained: bool) -> Iterator[str]:
+    def _finding_lines(self, number: int, finding: TriageFinding, is_explained: bool) -> Iterator[str]:
         body = list(self._entries(finding.entries, with_context=is_explained))
         objects = {(action.table, action.key) for action in finding.actions}
         if not finding.restates_action:
@@ -92,7 +92,7 @@ class _Text:
         else:
             title = body.pop(0)
         body += finding.remarks
-        body += self._trail(finding).lines(lambda entry: self._related(entry, finding))
+        body += self._finding_trail(finding).lines(lambda entry: self._trail_step_lines(entry, finding))
         if self._details and finding.other_titles:
             body += ["Other rules that match:", *indented(f"{other}." for other in finding.other_titles)]
         if is_explained:
@@ -103,12 +103,12 @@ class _Text:
         yield f"{label}{finding.severity.upper()}: {title}"
         yield from indented(body, len(label))
 
-    def _trail(self, finding: TriageFinding) -> Trail:
+    def _finding_trail(self, finding: TriageFinding) -> Trail:
         if self._details:
             return finding.related
         return Trail(tuple((relation, entry) for relation, line in finding.follow_ups for entry in line.main_entries))
 
-    def _related(self, entry: Entry, finding: TriageFinding) -> list[str]:
+    def _trail_step_lines(self, entry: Entry, finding: TriageFinding) -> list[str]:
         """Return the lines for a step of a trail. It is only referred to if it is printed elsewhere."""
         number = self._numbers.get(entry.actions[0])
         if number in finding.linked_findings:
@@ -129,11 +129,11 @@ class _Text:
     def _other_actions(self) -> Iterator[str]:
         lines = [line for line in self._triage.lines if line.number is None]
         lines = [line for line in lines if not self._printed.issuperset(line.actions)]
-        shown, left_out = _fitting(lines, len(lines) if self._details else MAX_OTHER_OBJECTS)
+        shown, left_out = _split_at_limit(lines, len(lines) if self._details else MAX_OTHER_OBJECTS)
         parts: dict[str, list[Entry]] = {_PERMISSIONS: [], _OTHERS: [], _COMMONPLACE: []}
         for line in shown:
             for entry in self._unprinted_entries(line):
-                parts[_heading(line, entry)].append(entry)
+                parts[_group_heading(line, entry)].append(entry)
         is_first = not self._triage.finding_list
         for heading, entries in parts.items():
             if entries:
@@ -147,7 +147,7 @@ class _Text:
         if left_out:
             yield ""
             yield f"Not listed: the actions on {counted(len(left_out), 'more object')}{self._hint}."
-            yield from indented(_examples(left_out))
+            yield from indented(_example_lines(left_out))
 
     def _routine(self) -> Iterator[str]:
         lines = self._triage.routine_lines
@@ -161,7 +161,7 @@ class _Text:
             yield from indented(self._in_time_order(entries))
         else:
             yield f"Routine actions, not listed one by one{self._hint}:"
-            yield from indented(_examples(lines))
+            yield from indented(_example_lines(lines))
 
     def _unprinted_entries(self, line: Line) -> list[Entry]:
         entries = line.entries if self._details else line.main_entries
@@ -176,13 +176,13 @@ class _Text:
                 yield f"Not listed: {counted(left_out, 'more action')} on {line.place}{self._hint}."
 
 
-def _heading(line: Line, entry: Entry) -> str:
+def _group_heading(line: Line, entry: Entry) -> str:
     if line.actions[0].changes_permissions:
         return _PERMISSIONS
     return _COMMONPLACE if line.commonplace.issuperset(entry.actions) else _OTHERS
 
 
-def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]:
+def _split_at_limit(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]:
     """Return the lines that fit into a limit, and the others, each in their order.
 
     The first lines and one of each kind come first, so that a frequent kind can't hide a rare one. The other errors
@@ -201,7 +201,7 @@ def _fitting(lines: Sequence[Line], limit: int) -> tuple[list[Line], list[Line]]
     return shown, left_out
 
 
-def _examples(lines: Sequence[Line]) -> Iterator[str]:
+def _example_lines(lines: Sequence[Line]) -> Iterator[str]:
     """Yield the number of actions of each kind, with one of them as an example."""
     entries: dict[str, list[Entry]] = defaultdict(list)
     for line in lines:

@@ -58,10 +58,10 @@ class Capacity:
             # A new version replaces the old allocations, and gets their resources. A canary runs beside them.
             is_outdated = alloc.job_key == self._job.key and alloc.version != self._job.version
             if not is_outdated or self._outage.update.Canary:
-                holders.append(Reservation(alloc, self._held(alloc)))
+                holders.append(Reservation(alloc, self._held_resources(alloc)))
         return holders
 
-    def _held(self, alloc: Alloc) -> Counter[str]:
+    def _held_resources(self, alloc: Alloc) -> Counter[str]:
         """Return what an allocation holds. Those of one version and task group differ only in their ports."""
         key = alloc.Namespace, alloc.JobID, alloc.version, alloc.TaskGroup
         ports = Counter(f"{PORT} {port}" for port in alloc.ports)
@@ -101,8 +101,8 @@ class Capacity:
                 by_job[job].append(holder)
         takers: list[Taker] = []
         for job, holders in by_job.items():
-            takers += self._growth(job, holders, node, resource)
-        takers.sort(key=self._guilt, reverse=True)
+            takers += self._growing_takers(job, holders, node, resource)
+        takers.sort(key=self._taker_sort_key, reverse=True)
         for taker in takers:
             if taker.amount >= shortage:
                 return [taker]
@@ -110,7 +110,7 @@ class Capacity:
             takers.pop()
         return takers if sum(taker.amount for taker in takers) >= shortage else []
 
-    def _guilt(self, taker: Taker) -> tuple[bool, bool, int]:
+    def _taker_sort_key(self, taker: Taker) -> tuple[bool, bool, int]:
         """Return the sort key of a taker: whether it preempted the job, whether it came in time, and its amount."""
         cluster = self._outage.cluster
         has_preempted = False
@@ -119,7 +119,9 @@ class Capacity:
                 has_preempted |= (other.Namespace, job_of_run(other.JobID)) == taker.job
         return has_preempted, not self._outage.is_late(taker.action), taker.amount
 
-    def _growth(self, job: JobKey, holders: Sequence[Reservation], node: Node, resource: str) -> Iterator[Taker]:
+    def _growing_takers(
+        self, job: JobKey, holders: Sequence[Reservation], node: Node, resource: str
+    ) -> Iterator[Taker]:
         """Yield the changes that brought the allocations of a job to a node, or made them larger."""
         amounts: Counter[Action] = Counter()
         for alloc, resources in holders:
@@ -129,7 +131,7 @@ class Capacity:
                     earlier = self._held_before(edit, alloc, node, resource)
                     amounts[edit.action] += max(held - earlier, 0)
                     held = min(held, earlier)
-            if held and (arrival := self._arrival(job, alloc)):
+            if held and (arrival := self._placing_action(job, alloc)):
                 amounts[arrival] += held
         return (Taker(action, amount, job) for action, amount in amounts.items() if amount)
 
@@ -149,7 +151,7 @@ class Capacity:
         was_allowed = was_in_scope and all(each.fits(node) for each in constraints_of(before, group))
         return self._resources.ask(group, node)[resource] if was_allowed and not is_additional else 0
 
-    def _arrival(self, job: JobKey, alloc: Alloc) -> Action | None:
+    def _placing_action(self, job: JobKey, alloc: Alloc) -> Action | None:
         """Return the action that placed an allocation without a change of its job: an evacuation, or a dispatch."""
         if alloc.JobID != job[1]:
             launches = [each for each in self._outage.actions("jobs", job) if each.action in _LAUNCHES]

@@ -44,7 +44,7 @@ def described_changes(
     for suspect, action, text, (when, token, summary), (earliest, latest) in zip(
         suspects, actions, texts, columns, windows, strict=True
     ):
-        headline = _headline(action, token_names)
+        headline = _action_clause(action, token_names)
         dependency = [masked(link) for link in suspect.links]
         link = " ".join(dependency) or sentence(headline)
         place = f"{action.table}/{key_text(action.key)}" if action.key else ""
@@ -52,7 +52,7 @@ def described_changes(
         change.verb = action.action.value
         change._participle = participle(action)
         change.object = name_of(action, series.tokens)
-        change.label = _label(outage, suspect, suspects[0])
+        change.label = _suspect_label(outage, suspect, suspects[0])
         change.headline = headline
         change.reason = masked(suspect.reason or _changed_fields(outage, suspect)) or headline
         change.dependency = dependency
@@ -61,22 +61,22 @@ def described_changes(
         change.difference = masked(suspect.difference) or _main_difference(action, text.changes, series.mask)
         if latest is not None and latest != earliest:
             latest += SECOND - 1  # round up, as in `when`
-        change.earliest, change.latest = _time(earliest), _time(latest)
+        change.earliest, change.latest = _optional_datetime(earliest), _optional_datetime(latest)
         change.raft_index = action.latest_index
         change.by_nomad = action.action in BY_NOMAD
         if not change.by_nomad:
             change.token_name = token_names.get(action.accessor) or action.accessor[:8]
         if suspect is suspects[0] and suspect.rank < Rank.LATE and suspect.has_exact_time:
             others = series.simultaneous(suspect.action)
-            change.simultaneous = list(dict.fromkeys(masked(_headline(each, token_names)) for each in others))
+            change.simultaneous = list(dict.fromkeys(masked(_action_clause(each, token_names)) for each in others))
         yield change
 
 
-def _time(nanoseconds: int | None) -> datetime | None:
+def _optional_datetime(nanoseconds: int | None) -> datetime | None:
     return None if nanoseconds is None else utc_time(nanoseconds)
 
 
-def _label(outage: Outage, suspect: SuspectChange, first: SuspectChange) -> str:
+def _suspect_label(outage: Outage, suspect: SuspectChange, first: SuspectChange) -> str:
     """Return the role of a suspect, or how a further likely cause relates to the first one."""
     is_likely = Rank.PROVEN < suspect.rank < Rank.LATE
     if suspect is first or not is_likely or is_off(outage.now.spec):
@@ -86,7 +86,7 @@ def _label(outage: Outage, suspect: SuspectChange, first: SuspectChange) -> str:
     return "also possible" if suspect.rank == first.rank else "less likely"
 
 
-def _headline(action: Action, tokens: Mapping[str, str]) -> str:
+def _action_clause(action: Action, tokens: Mapping[str, str]) -> str:
     """Return an action as a clause, in which a job has the same name as in the links."""
     if action.table == "jobs" and action.key:
         action = replace(action, key=(job_name(action.key),))

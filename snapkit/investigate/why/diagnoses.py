@@ -48,7 +48,7 @@ def diagnoses_of(outage: Outage) -> list[Diagnosis]:
     return [each._replace(clause=mask_credentials(each.clause, outage.series.mask, free_text=True)) for each in found]
 
 
-def _at(time: int) -> str:
+def _at_time_phrase(time: int) -> str:
     return f"at {time_text(time, time)} UTC"
 
 
@@ -96,7 +96,9 @@ def _absent_servers(outage: Outage) -> Iterator[Diagnosis]:
     if outage.spec.Type == "system" and not _is_held_back(outage):
         text = f"Nomad does not reschedule the failed allocation of a system job. Reschedule job {outage.name}:"
         step = NextStep(text, outage.command("eval", flags=["-force-reschedule", "-detach"]))
-    yield Diagnosis(f"the servers were unreachable when a template failed {_at(fault.time)}", Rank.FITS, step)
+    yield Diagnosis(
+        f"the servers were unreachable when a template failed {_at_time_phrase(fault.time)}", Rank.FITS, step
+    )
 
 
 def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
@@ -111,7 +113,7 @@ def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
         if last_start < expiry <= failure.ended + SKEW and not was_deleted:
             name = held.token.Name or held.key[0][:8]
             step = NextStep(f"Create a new token with the same permissions, and put it into {held.place}.")
-            yield Diagnosis(f'token "{name}" in {held.place} expired {_at(expiry)}', Rank.UNUSUAL, step)
+            yield Diagnosis(f'token "{name}" in {held.place} expired {_at_time_phrase(expiry)}', Rank.UNUSUAL, step)
 
 
 def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
@@ -121,7 +123,7 @@ def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
     node = outage.cluster.nodes.get(first.node)
     if alloc is None or node is None:
         return
-    times = set(_restarts(outage, node.ID))
+    times = set(_node_restart_times(outage, node.ID))
     # The event of the restart ends an attempt too, but the task can run well after it.
     failure = next((each for each in outage.failures if each.ended not in times), first)
     worked = max(alloc.CreateTime, outage.last_good.time if outage.last_good else 0)
@@ -129,7 +131,7 @@ def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
     if not restarts:
         return
     restart = max(restarts)
-    clause = f"node {node.Name} was restarted {_at(restart)}"
+    clause = f"node {node.Name} was restarted {_at_time_phrase(restart)}"
     is_soon = failure.ended <= restart + SOON
     # In a long crash loop, Nomad drops the events of the first failures.
     events = alloc.tasks.get(failure.task[1], TaskRun()).Events or []
@@ -142,7 +144,7 @@ def _restarted_node(outage: Outage) -> Iterator[Diagnosis]:
         yield Diagnosis(clause, Rank.WEAK)
 
 
-def _restarts(outage: Outage, node_id: str) -> Iterator[int]:
+def _node_restart_times(outage: Outage, node_id: str) -> Iterator[int]:
     """Yield when a node started without the processes of its tasks. Any allocation on it can have the event."""
     marker = pack(NOT_RESTORED)
     for alloc in outage.cluster.allocs:

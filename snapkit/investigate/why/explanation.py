@@ -111,7 +111,7 @@ class Explanation:
     @property
     def headline(self) -> str:
         """The answer without the symptom."""
-        return f"Job {self.job} {self._verdict()}"
+        return f"Job {self.job} {self._headline_predicate()}"
 
     @property
     def _is_unexplained(self) -> bool:
@@ -120,7 +120,7 @@ class Explanation:
     def _is_own_stop(self, change: Change) -> bool:
         return change.place == f"jobs/{self.job}" and change.verb in _OWN_STOPS
 
-    def _verdict(self) -> str:
+    def _headline_predicate(self) -> str:
         """Return the headline without its subject."""
         now, cause = self.moments[-1], self.cause
         state = predicate(now.label)
@@ -217,7 +217,7 @@ class Explanation:
         links = further_links(self, change)
         if change is self.cause and self._is_own_stop(change):
             label = capitalized(change.verb) if change._participle == change.verb else "Removed"
-            return label, [_origin(change), *_details(change), *links, *simultaneous_lines(change)]
+            return label, [_time_and_author(change), *_detail_lines(change), *links, *simultaneous_lines(change)]
         return capitalized(change.label), _change_lines(change, links)
 
     def _left_out_lines(self) -> list[str]:
@@ -239,7 +239,7 @@ class Explanation:
         blocks += earlier_rows(self)
         if notes := [*self._left_out_lines(), *self.caveats]:
             blocks.append([("Note" if len(notes) == 1 else "Notes", notes)])
-        lines = [self.headline, *_labelled(blocks)]
+        lines = [self.headline, *_labelled_lines(blocks)]
         if self.advice:
             lines += ["", f"Next step: {self.advice}"]
         if self.command:
@@ -261,7 +261,7 @@ class Explanation:
             "why.html",
             why=self,
             name=short_job_name(self.job),
-            verdict=self._verdict(),
+            verdict=self._headline_predicate(),
             axis=axis,
             lane=axis.job_lane(states, marks_of(self)),
             changes=[(change, further_links(self, change), simultaneous_lines(change)) for change in changes],
@@ -287,7 +287,7 @@ class Explanation:
         return "\n".join([html.table(cells), *paragraphs])
 
 
-def _labelled(blocks: Sequence[Sequence[Row]]) -> Iterator[str]:
+def _labelled_lines(blocks: Sequence[Sequence[Row]]) -> Iterator[str]:
     """Yield the lines of some blocks of rows, with an empty line before each block, and the labels in one column."""
     width = max(len(label) for block in blocks for label, _ in block) + len(":  ")
     for block in filter(None, blocks):
@@ -304,14 +304,20 @@ def further_links(explanation: Explanation, change: Change) -> list[str]:
 
 
 def _change_lines(change: Change, links: Sequence[str]) -> list[str]:
-    return [sentence(change.headline), *_details(change), *links, _origin(change), *simultaneous_lines(change)]
+    return [
+        sentence(change.headline),
+        *_detail_lines(change),
+        *links,
+        _time_and_author(change),
+        *simultaneous_lines(change),
+    ]
 
 
-def _details(change: Change) -> list[str]:
+def _detail_lines(change: Change) -> list[str]:
     return [f"- {detail}" for detail in change.details]
 
 
-def _origin(change: Change) -> str:
+def _time_and_author(change: Change) -> str:
     return f"{when(change.earliest, change.latest)}, {change.author}"
 
 
@@ -331,7 +337,7 @@ def earlier_rows(explanation: Explanation) -> list[list[Row]]:
     blocks = []
     described = [explanation.cause, explanation.start_obstacle_cause]
     for outage in reversed(explanation.earlier_outages):
-        rows: list[Row] = [("Earlier outage", [_summary(outage), *outage.symptoms])]
+        rows: list[Row] = [("Earlier outage", [_outage_summary(outage), *outage.symptoms])]
         if outage.began is not None:
             rows.append(("  Began", [outage.began.text]))
         rows.append(("  Ended", ["Unknown" if outage.ended is None else outage.ended.text]))
@@ -341,7 +347,7 @@ def earlier_rows(explanation: Explanation) -> list[list[Row]]:
     return blocks
 
 
-def _summary(outage: Explanation) -> str:
+def _outage_summary(outage: Explanation) -> str:
     last = outage.moments[-1]
     onset = outage.first_failed or last
     same = takewhile(lambda moment: moment.label == last.label and moment.time >= onset.time, reversed(outage.moments))

@@ -51,7 +51,7 @@ class HostComparison:
             for name in names:
                 rank = self._rank(name)
                 if rank is not None and self._good.of(name).isdisjoint(self._failing.of(name)):
-                    yield from self._blame(node, name, rank)
+                    yield from self._property_suspects(node, name, rank)
 
     @cached_property
     def _good_nodes(self) -> list[Node]:
@@ -115,7 +115,7 @@ class HostComparison:
             return Rank.FITS if may_not_start else Rank.UNUSUAL
         return Rank.UNUSUAL if name.startswith(_PLATFORM) else None
 
-    def _blame(self, node: Node, name: str, rank: Rank) -> Iterator[SuspectChange]:
+    def _property_suspects(self, node: Node, name: str, rank: Rank) -> Iterator[SuspectChange]:
         """Yield the action that gave a node its value of a property."""
         outage, history = self._outage, self._history
         verb = "reads" if name in self._interpolated else "may depend on"

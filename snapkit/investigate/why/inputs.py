@@ -115,7 +115,7 @@ class InputComparison:
             return any(each.kind == "required" and not self._can_get(job, each) for each in reads)
 
         outage = self._outage
-        losses = list(self._losses(read, rank))
+        losses = list(self._lost_read_suspects(read, rank))
         edit = outage.introduced(fails)
         if edit is None or edit.version <= outage.passed_version:
             return losses
@@ -136,7 +136,7 @@ class InputComparison:
             release = release._replace(step=recovery_step(outage, losses))
         return [release, *losses]
 
-    def _losses(self, read: Read, rank: Rank) -> Iterator[SuspectChange]:
+    def _lost_read_suspects(self, read: Read, rank: Rank) -> Iterator[SuspectChange]:
         """Yield the actions that took away a variable, its root key, or the permission to read it."""
         if self._record(read.key) is not None:
             for action in self._key_deletions(read):
@@ -146,10 +146,10 @@ class InputComparison:
             deletions = [each for each in self._outage.actions("variables", read.key) if each.action == Verb.DELETED]
             for action in deletions[-1:]:
                 yield SuspectChange(action, rank, [f"Job {self._name} needs variable {key_text(read.key)}."])
-        for action in self._revocations(read):
-            yield SuspectChange(action, rank, []).because(self._denial(action, read))
+        for action in self._revoking_actions(read):
+            yield SuspectChange(action, rank, []).because(self._denial_clause(action, read))
 
-    def _denial(self, action: Action, read: Read) -> str:
+    def _denial_clause(self, action: Action, read: Read) -> str:
         """Return what the change of a policy means for a read, as a clause."""
         policy = f"policy {key_text(action.key)}"
         access = f"job {self._name} to read variable {read.path}"
@@ -159,7 +159,7 @@ class InputComparison:
             return f"{policy} does not allow {access}"
         return f"{policy} no longer allows {access}"
 
-    def _revocations(self, read: Read) -> Iterator[Action]:
+    def _revoking_actions(self, read: Read) -> Iterator[Action]:
         """Yield the changes of policies without which a task could read a variable."""
         policies = self._policies
         if policies is None or may_read(self._spec, read, policies.values()):
@@ -185,7 +185,7 @@ class InputComparison:
         if not facts_of(fault).is_before_start:
             suspects += self._changed_policies()
             suspects += self._changed_tokens()
-            suspects += self._oversubscription()
+            suspects += self._oversubscription_suspects()
         return sorted(suspects, key=lambda each: each.action.latest_index, reverse=True)
 
     def _may_explain(self, action: Action, task: TaskKey) -> bool:
@@ -203,7 +203,7 @@ class InputComparison:
                     link = f"Policy {key_text(action.key)} {verb} attached to job {self._name}."
                     yield SuspectChange(action, Rank.UNUSUAL, [link])
 
-    def _oversubscription(self) -> Iterator[SuspectChange]:
+    def _oversubscription_suspects(self) -> Iterator[SuspectChange]:
         for group, task in tasks_of(self._spec):
             action = task.resources.MemoryMaxMB and self._outage.switched("MemoryOversubscriptionEnabled", to=False)
             if action and self._may_explain(action, (group, task.Name)):

@@ -73,7 +73,7 @@ def can_cause(change: FieldChange, failure: Attempt, job: bytes) -> bool:
         return True
     if facts.step_fields:
         if field in ("Env", "Meta"):
-            return bool(key) and key.encode() in _settings(job, facts)
+            return bool(key) and key.encode() in _packed_start_settings(job, facts)
         if field.startswith("Templates") and reads_templates(job, failure.fault):
             return True
         if field == "Config.image" and facts.is_registry_access:
@@ -111,12 +111,12 @@ def reads_templates(job: bytes, fault: Kind | None) -> bool:
     """Whether the step that fails can depend on what a template renders."""
     facts = facts_of(fault)
     if facts.is_download:
-        return b"${" in _settings(job, facts)
+        return b"${" in _packed_start_settings(job, facts)
     return not facts.is_before_templates
 
 
 @lru_cache(maxsize=1)  # each change of a version asks for them
-def _settings(job: bytes, facts: FaultFacts) -> bytes:
+def _packed_start_settings(job: bytes, facts: FaultFacts) -> bytes:
     """Return the packed values that a step of the start uses. They can refer to variables of the environment."""
     fields = ("Config.auth",) if facts.is_registry_access else facts.step_fields
     values = []

@@ -44,7 +44,7 @@ def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | No
             return _inspection_step(job, lack)
     if edits[0].version <= job.CreateIndex:  # a purge deletes the versions, so only a snapshot has those from before
         return job_recovery_step(changed, edits[0])
-    return _scaling(changed, job, edits) or _revert(changed, job, edits)
+    return _scaling_step(changed, job, edits) or _revert(changed, job, edits)
 
 
 def _edits_to_undo(changed: Outage, suspects: Sequence[SuspectChange]) -> list[JobEdit]:
@@ -63,19 +63,19 @@ def _edits_to_undo(changed: Outage, suspects: Sequence[SuspectChange]) -> list[J
     return [edit for edit in changed.edits if edit.action in actions]
 
 
-def _command(verb: str, job: Job, *arguments: str, flags: Sequence[str] = ()) -> tuple[str, ...]:
+def _nomad_job_command(verb: str, job: Job, *arguments: str, flags: Sequence[str] = ()) -> tuple[str, ...]:
     return "nomad", "job", verb, *flags, f"-namespace={job.Namespace}", "--", job.ID, *arguments
 
 
 def _inspection_step(job: Job, text: str) -> NextStep:
     advice = f"Check what each version of job {job_name(job.key)} changed:"
-    return NextStep(f"{text} {advice}", _command("history", job, flags=["-p"]))
+    return NextStep(f"{text} {advice}", _nomad_job_command("history", job, flags=["-p"]))
 
 
 # -- scaling up again
 
 
-def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep | None:
+def _scaling_step(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep | None:
     """Return the step for a count of 0. Unlike a revert, a scaling keeps the later releases."""
     deployment = changed.cluster.deployments.get(job.key)
     is_refused = job.Type != "service" or (deployment is not None and deployment.is_active)
@@ -87,7 +87,7 @@ def _scaling(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep | 
         return None
     if changed.last_good is not None and changed.last_good.spec is not None:  # groups are scaled one at a time
         counts = _counts_before_zero(job, changed.last_good.spec) | counts
-    first, *others = [_command("scale", job, group, str(count)) for group, count in counts.items()]
+    first, *others = [_nomad_job_command("scale", job, group, str(count)) for group, count in counts.items()]
     return NextStep(f"Unless job {changed.name} was scaled to 0 on purpose, scale it up again:", first, tuple(others))
 
 
@@ -108,7 +108,7 @@ def _would_run(changed: Outage, version: Job) -> bool:
 def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
     versions = stored_versions(changed.cluster.snapshot, [job.key])[job.key]
     causes = [edit.after.Version for edit in edits if edit.after is not None]
-    revert = choose_revert(versions, causes, _worked(changed, job))
+    revert = choose_revert(versions, causes, _working_versions(changed, job))
     if revert.version is None:
         return _inspection_step(job, revert.remark)
     target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
@@ -125,7 +125,7 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
     return _revert_step(job, revert, advice)
 
 
-def _worked(changed: Outage, job: Job) -> list[int]:
+def _working_versions(changed: Outage, job: Job) -> list[int]:
     """Return the numbers of the versions whose processes ran until they were replaced, and never failed."""
     ran = {attempt.version for attempt in changed.attempts if attempt.length > MARGIN}
     ran.update(attempt.version for attempt in changed.successes)
@@ -161,4 +161,4 @@ def _revert_step(job: Job, revert: Revert, advice: str) -> NextStep:
     # Otherwise the command waits for the promotion. For a system job, Nomad 1.11.3 monitors the failed deployment of
     # the bad version, and exits with 1 although the revert has worked.
     flags = ["-detach"] if revert.has_canaries or job.is_system else []
-    return NextStep(text, _command("revert", job, str(revert.version), flags=flags))
+    return NextStep(text, _nomad_job_command("revert", job, str(revert.version), flags=flags))

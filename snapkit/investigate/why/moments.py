@@ -89,17 +89,17 @@ def history_rows(
     periods = [list(same) for _, same in groupby(moments, lambda moment: moment.label)]
     told_periods = 1
     if last_worked is not None and last_worked is not now:
-        yield "Last worked", [_named(last_worked)]
+        yield "Last worked", [_moment_label(last_worked)]
         told_periods = 2 if first_failed is not None or last_worked is moments[-2] else 1
     last_label = "Newest snapshot" if len(moments) > 1 else "Snapshot"
     if first_failed is not None and first_failed is not now:
         symptom = [f"Symptom at that time: {first_symptom}"] if first_symptom else []
-        yield _onset_label(moments, first_failed), [_named(first_failed), *symptom]
+        yield _onset_label(moments, first_failed), [_moment_label(first_failed), *symptom]
         if first_failed.label == now.label:
             last_label = f"Still {now.label}"
     elif first_failed is now and len(periods) > 1 and len(periods[-1]) == 1:
         last_label = _onset_label(moments, now)
-    yield last_label, [_named(now)]
+    yield last_label, [_moment_label(now)]
     if len(periods) > told_periods:
         yield "History", [period_text(period) for period in periods]
 
@@ -113,7 +113,7 @@ def _onset_label(moments: Sequence[Moment], onset: Moment) -> str:
     return f"First {onset.label}"
 
 
-def _named(moment: Moment) -> str:
+def _moment_label(moment: Moment) -> str:
     return f"{moment.source}, taken {format_time(moment.time)} UTC"
 
 

@@ -163,19 +163,19 @@ class NodeHistory:
                 taken = {node.ID for node in pairs.values()} | {node.ID for node in old_nodes}
                 old = [node for node in old_nodes if node.ID not in pairs]
                 new = [node for node in joined.get(position + offset, ()) if node.ID not in taken]
-                pairs |= self._pairs(old, new, any_group=offset == 0)
+                pairs |= self._pair_nodes(old, new, any_group=offset == 0)
         replacements = {}
         for old_id, new_node in pairs.items():
             replacements[old_id] = NodeChange(departures[old_id], self.node(old_id) or new_node, new_node)
         return replacements
 
-    def _pairs(self, old: Sequence[Node], new: Sequence[Node], *, any_group: bool) -> dict[str, Node]:
+    def _pair_nodes(self, old: Sequence[Node], new: Sequence[Node], *, any_group: bool) -> dict[str, Node]:
         """Pair nodes, the most similar first. Return the new ones by the ID of the old ones."""
         individual = _individual_properties([*old, *new]) if old and new else set()
         old_kinds, new_kinds = _by_properties(old, individual), _by_properties(new, individual)
         pairs = {}
-        for was, now in sorted(product(old_kinds, new_kinds), key=lambda kinds: _distance(*kinds)):
-            changes_group, _ = _distance(was, now)
+        for was, now in sorted(product(old_kinds, new_kinds), key=lambda kinds: _node_distance(*kinds)):
+            changes_group, _ = _node_distance(was, now)
             while old_kinds[was] and new_kinds[now]:
                 node = old_kinds[was][-1]
                 is_gone = node.ID in self.removed or node.is_unresponsive
@@ -214,7 +214,7 @@ class NodeHistory:
         suspect = SuspectChange(change.action, rank, [link], step=step)
         if not change.is_replacement:
             difference = f"node {change.after.Name} now {self.describe(change, main, job)}" if main else ""
-            suspect = suspect._replace(fields=_paths(change.action, first), difference=difference)
+            suspect = suspect._replace(fields=_changed_property_paths(change.action, first), difference=difference)
             return suspect.because(difference) if main else suspect
         main = main or [name for name in names if not name.startswith("meta.")]
         reason = f"node {change.before.Name} was replaced by node {change.after.Name}"
@@ -227,28 +227,28 @@ class NodeHistory:
             suspect.links.append(f"{replacement} differs in {which}: {others}.")
         elif not main and not first:
             suspect.links.append("The old and the new node have the same attributes and metadata.")
-        if (count := self._batch_sizes[self._batch(change)]) > 1:
+        if (count := self._batch_sizes[self._replacement_batch_key(change)]) > 1:
             suspect.links.append(f"In all, {count:,} nodes were replaced at about that time.")
         return suspect
 
     @cached_property
     def _batch_sizes(self) -> Counter[tuple[int, str, str]]:
-        return Counter(map(self._batch, self.replacements.values()))
+        return Counter(map(self._replacement_batch_key, self.replacements.values()))
 
-    def _batch(self, replacement: NodeChange) -> tuple[int, str, str]:
+    def _replacement_batch_key(self, replacement: NodeChange) -> tuple[int, str, str]:
         """Return what the nodes that were replaced together have in common."""
         return self._series.position(replacement.action), replacement.before.NodeClass, replacement.before.NodePool
 
     def describe(self, change: NodeChange, names: Sequence[str], job: Job) -> str:
         """Describe how some properties changed, as a predicate: `has 2,000 MB of memory instead of 4,000 MB`."""
-        was, now = (self._shown(node, names) for node in (change.before, change.after))
+        was, now = (self._masked_properties(node, names) for node in (change.before, change.after))
         public: set[str] = set()  # metadata can be secret, unless a constraint refers to it
         for group in job.TaskGroups or ():
             public.update(constraint.attribute for constraint in constraints_of(job, group))
         parts = []
         for name in names:
             is_secret = name.startswith("meta.") and name not in public and not self._series.reveal
-            if name not in now and (feature := _feature(name)):
+            if name not in now and (feature := _attribute_meaning(name)):
                 parts.append(f"lacks {feature}")
             elif name not in now:
                 parts.append(f"lacks {with_article(name)}" if " " in name else f"lacks {name}")
@@ -262,7 +262,7 @@ class NodeHistory:
                 parts.append(f"has {name}={now[name]} instead of {was[name]}")
         return listed(parts, MAX_DIFFERENCES)
 
-    def _shown(self, node: Node, names: Sequence[str]) -> Properties:
+    def _masked_properties(self, node: Node, names: Sequence[str]) -> Properties:
         """Return some properties of a node. A value is masked if it, or its name, looks like a credential."""
         mask = self._series.mask
         values = properties(node)
@@ -272,7 +272,7 @@ class NodeHistory:
         return shown
 
 
-def _feature(name: str) -> str:
+def _attribute_meaning(name: str) -> str:
     """Return what the presence of an attribute stands for, or "" if that is not known."""
     for pattern, feature in _FEATURES.items():
         if match := re.fullmatch(pattern, name):
@@ -280,7 +280,7 @@ def _feature(name: str) -> str:
     return ""
 
 
-def _paths(action: Action, names: Collection[str]) -> tuple[str, ...]:
+def _changed_property_paths(action: Action, names: Collection[str]) -> tuple[str, ...]:
     """Return the changed fields of a node that have the last word of a property's name."""
     words = [re.split(r"[. ]", name)[-1].lower() for name in names]
     paths = []
@@ -290,7 +290,7 @@ def _paths(action: Action, names: Collection[str]) -> tuple[str, ...]:
     return tuple(paths)
 
 
-def _distance(was: frozenset[tuple[str, str]], now: frozenset[tuple[str, str]]) -> tuple[bool, int]:
+def _node_distance(was: frozenset[tuple[str, str]], now: frozenset[tuple[str, str]]) -> tuple[bool, int]:
     """Return whether two nodes are in different groups, and in how many properties they differ."""
     names = {name for name, _ in was ^ now}
     return not names.isdisjoint(_GROUP), len(names)

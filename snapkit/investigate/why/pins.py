@@ -22,7 +22,7 @@ from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
 def broken_pin(outage: Outage) -> Constraint | None:
     """Return a constraint that binds the job, or its waiting run, to a node that the cluster does not have."""
     job = outage.now.subject if outage.now.unplaced else outage.now.spec
-    for pin in _pins(job or Job()):
+    for pin in _pinning_constraints(job or Job()):
         fitting = filter(pin.fits, outage.cluster.nodes.values())
         if all(_is_retired(outage, node) for node in fitting):
             return pin
@@ -34,7 +34,7 @@ def _is_retired(outage: Outage, node: Node) -> bool:
     return node.is_terminal and node.is_cordoned and node.ID in outage.node_history.replacements
 
 
-def _pins(job: Job) -> list[Constraint]:
+def _pinning_constraints(job: Job) -> list[Constraint]:
     constraints = []
     for group in job.TaskGroups or ():
         if group.Count > 0:
@@ -42,8 +42,8 @@ def _pins(job: Job) -> list[Constraint]:
     return [each for each in constraints if each.operand in ("=", "==", "is") and "unique." in each.attribute]
 
 
-def _pinning(outage: Outage, pin: Constraint) -> JobEdit | None:
-    return outage.introduced(lambda job: pin in _pins(job))
+def _pinning_edit(outage: Outage, pin: Constraint) -> JobEdit | None:
+    return outage.introduced(lambda job: pin in _pinning_constraints(job))
 
 
 def pin_suspects(outage: Outage) -> list[SuspectChange]:
@@ -57,7 +57,7 @@ def pin_suspects(outage: Outage) -> list[SuspectChange]:
     if node is None or departure is None:
         return []
     link = f"The constraint {pin} binds job {outage.name} to node {node.Name}."
-    edit = _pinning(outage, pin)
+    edit = _pinning_edit(outage, pin)
     if edit is None and outage.is_late(departure):
         return []  # the job was already waiting for another reason
     if edit is None:
@@ -72,7 +72,9 @@ def pin_suspects(outage: Outage) -> list[SuspectChange]:
 
 def pins_to_unavailable_nodes(outage: Outage) -> Iterator[str]:
     """Yield a note if the job waits for the one node that it is bound to, and that may come back."""
-    for pin in _pins(outage.now.subject or Job()) if outage.now.unplaced and not broken_pin(outage) else ():
+    for pin in (
+        _pinning_constraints(outage.now.subject or Job()) if outage.now.unplaced and not broken_pin(outage) else ()
+    ):
         for node in filter(pin.fits, outage.cluster.nodes.values()):
             if not node.is_ready:
                 fact = f"A constraint binds job {outage.name} to node {node.Name}."
@@ -86,7 +88,7 @@ def pin_step(outage: Outage, pin: Constraint) -> NextStep:
     constraint = mask_credentials(str(pin), outage.series.mask, free_text=True)
     sentences = [f"The current version of job {owner.name} no longer has the constraint {constraint}."]
     commands = []
-    if pin in _pins(owner.spec):
+    if pin in _pinning_constraints(owner.spec):
         sentences = [f"Remove or correct the constraint {constraint} in job {owner.name}, and register the job."]
         if revert := _revert(owner, pin):
             sentences.append(f"Or revert the job to version {revert[-1]}, which also undoes all other changes since.")
@@ -103,8 +105,8 @@ def pin_step(outage: Outage, pin: Constraint) -> NextStep:
 
 def _revert(owner: Outage, pin: Constraint) -> tuple[str, ...]:
     """Return the command that reverts a job to the version before a pin. Empty if that would undo a later release."""
-    edit = _pinning(owner, pin)
-    if edit is None or edit.before is None or _pins(edit.before):
+    edit = _pinning_edit(owner, pin)
+    if edit is None or edit.before is None or _pinning_constraints(edit.before):
         return ()
     step = job_step(owner, [SuspectChange(edit.action, Rank.PROVEN, [])])
     command = () if step is None else step.command

@@ -40,10 +40,10 @@ class ProviderComparison:
         self._outage = outage
         self._explain = explain
 
-    def _jobs(self, matches: Callable[[Job], object]) -> list[JobKey]:
+    def _other_matching_jobs(self, matches: Callable[[Job], object]) -> list[JobKey]:
         return [key for key in self._outage.series.jobs_ever(matches) if key != self._outage.key]
 
-    def _causes(self, providers: Sequence[JobKey], provided: str) -> Iterator[SuspectChange]:
+    def _provider_suspects(self, providers: Sequence[JobKey], provided: str) -> Iterator[SuspectChange]:
         """Yield the causes of the outages of the jobs that provide something."""
         outage = self._outage
         if len(outage.dependents) >= MAX_HOPS:
@@ -66,9 +66,9 @@ class ProviderComparison:
         """Yield the changes of the services that a job reads, and the causes of their providers' outages."""
         outage = self._outage
         for task, name in dict.fromkeys(services_read(outage.spec)):
-            endpoints = partial(_endpoints, name, outage.spec.Namespace)
-            providers = self._jobs(endpoints)
-            failed = [key for key in providers if not self._serves(key, endpoints)]
+            endpoints = partial(_matching_endpoints, name, outage.spec.Namespace)
+            providers = self._other_matching_jobs(endpoints)
+            failed = [key for key in providers if not self._provides_service(key, endpoints)]
             rank = Rank.FITS if len(failed) == len(providers) else Rank.WEAK
             for key in providers:
                 for edit in outage.series.edits(key):
@@ -81,11 +81,11 @@ class ProviderComparison:
             # A task that started well while a provider was down does not need it.
             started = max((each.started for each in outage.successes if each.task == task), default=0)
             needed = [key for key in failed[:MAX_PROVIDERS] if Outage(outage.series, key).first_bad.time >= started]
-            for suspect in self._causes(needed, f'the service "{name}"'):
+            for suspect in self._provider_suspects(needed, f'the service "{name}"'):
                 if outage.has_worked and outage.precedes(suspect.action, failure):
                     yield suspect._replace(rank=max(rank, min(suspect.rank, Rank.UNUSUAL)))
 
-    def _serves(self, key: JobKey, endpoints: Callable[[Job | None], object]) -> bool:
+    def _provides_service(self, key: JobKey, endpoints: Callable[[Job | None], object]) -> bool:
         """Whether a job offers a service, and works or still runs an earlier version that did."""
         seen = observe(self._outage.series.latest, key)
         return bool(endpoints(seen.spec)) and (seen.works is not False or seen.has_healthy_allocation)
@@ -99,7 +99,7 @@ class ProviderComparison:
             if request.Type != "csi":
                 continue
             key = outage.spec.Namespace, request.first_source
-            edit = outage.introduced(partial(_requests, request.Source))
+            edit = outage.introduced(partial(_requests_volume, request.Source))
             if edit is not None and edit.version > outage.passed_version:
                 link = f"Job {outage.name} mounts volume {request.Source} since {version_name(edit.action)}."
                 yield SuspectChange(edit.action, Rank.FITS, [link], paths_in(edit.action.changes, "Volumes"))
@@ -118,11 +118,11 @@ class ProviderComparison:
         own_nodes = [node for node in outage.cluster.nodes.values() if node.ID in outage.nodes]
         nodes = own_nodes or outage.cluster.nodes.values()
         is_on_a_node = any(node.is_ready and node.has_healthy_plugin(plugin) for node in nodes)
-        for key in self._jobs(partial(_runs_plugin, plugin)):
+        for key in self._other_matching_jobs(partial(_runs_plugin, plugin)):
             runs_in_part = observe(outage.series.latest, key).has_healthy_allocation
             if runs_in_part and is_on_a_node:
                 continue
-            for suspect in self._causes([key], f"the CSI plugin for volume {volume}"):
+            for suspect in self._provider_suspects([key], f"the CSI plugin for volume {volume}"):
                 is_other_node = suspect.action.table == "nodes" and outage.nodes.isdisjoint(suspect.action.key)
                 if not (runs_in_part and is_other_node):
                     yield suspect
@@ -133,14 +133,14 @@ class ProviderComparison:
         for request in group.volumes:
             volume = outage.cluster.csi_volumes.get((outage.spec.Namespace, request.first_source), CsiVolume())
             if request.Type == "csi" and not request.ReadOnly and volume.has_single_writer:
-                yield from self._claims(volume, request.Source)
+                yield from self._claim_suspects(volume, request.Source)
 
-    def _claims(self, volume: CsiVolume, source: str) -> Iterator[SuspectChange]:
+    def _claim_suspects(self, volume: CsiVolume, source: str) -> Iterator[SuspectChange]:
         writers = filter(None, map(self._outage.cluster.allocs_by_id.get, volume.WriteAllocs or ()))
         step = claims_step(self._outage.spec.Namespace, source)
         for job in sorted({alloc.job_key for alloc in writers} - {self._outage.key}):
             for edit in self._outage.series.edits(job):
-                if _mounts(source, edit.after) and not _mounts(source, edit.before):
+                if _mounts_volume(source, edit.after) and not _mounts_volume(source, edit.before):
                     link = f"Job {self._outage.name} needs to write to volume {source}, which allows only one writer."
                     suspect = SuspectChange(edit.action, Rank.PROVEN, [link], step=step)
                     yield suspect.because(f"job {job_name(job)} has claimed volume {source}")
@@ -152,7 +152,7 @@ def claims_step(namespace: str, volume: str) -> NextStep:
     return NextStep(f"Check which allocations claim volume {volume}:", command)
 
 
-def _endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:
+def _matching_endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:
     """Return the services of a job that match `name` or `tag.name`."""
     if job is None or is_off(job):
         return []
@@ -167,11 +167,11 @@ def _endpoints(query: str, namespace: str, job: Job | None) -> list[Endpoint]:
     return endpoints
 
 
-def _mounts(source: str, job: Job | None) -> bool:
-    return job is not None and not is_off(job) and _requests(source, job)
+def _mounts_volume(source: str, job: Job | None) -> bool:
+    return job is not None and not is_off(job) and _requests_volume(source, job)
 
 
-def _requests(source: str, job: Job) -> bool:
+def _requests_volume(source: str, job: Job) -> bool:
     """Whether the specification of a job has a volume, even if the job is stopped."""
     sources: set[str] = set()
     for group in job.TaskGroups or ():

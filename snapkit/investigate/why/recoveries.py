@@ -57,7 +57,7 @@ def recovery_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep
         f"If {name} was {verb} by mistake, recover it from {source.meta.source}. "
         f"The recovery affects {_AFFECTED[action.table]}. {_PREVIEW}"
     )
-    return NextStep(text, _preview(source, action))
+    return NextStep(text, _dry_run_command(source, action))
 
 
 def _snapshot_before(outage: Outage, action: Action) -> Snapshot | None:
@@ -69,10 +69,10 @@ def _snapshot_before(outage: Outage, action: Action) -> Snapshot | None:
 def _use_original(source: Snapshot, action: Action) -> NextStep:
     """Return a step without a command, which would write made-up values into the cluster."""
     problem = f"{source.meta.source} is a redacted copy, whose secrets are made up."
-    return NextStep(f"{problem} To recover {_path(action.table, action.key)}, use the original backup.")
+    return NextStep(f"{problem} To recover {_object_path(action.table, action.key)}, use the original backup.")
 
 
-def _path(table: str, key: Sequence[str]) -> str:
+def _object_path(table: str, key: Sequence[str]) -> str:
     return f"{table}/{key_text(tuple(key))}"
 
 
@@ -81,8 +81,8 @@ def _recover(source: Snapshot, *arguments: str) -> tuple[str, ...]:
     return "snapkit", "recover", f"./{file}" if file.startswith("-") else file, *arguments
 
 
-def _preview(source: Snapshot, action: Action) -> tuple[str, ...]:
-    return _recover(source, _path(action.table, action.key), "--overwrite", "--dry-run")
+def _dry_run_command(source: Snapshot, action: Action) -> tuple[str, ...]:
+    return _recover(source, _object_path(action.table, action.key), "--overwrite", "--dry-run")
 
 
 # -- variables
@@ -107,11 +107,11 @@ def _variable_step(outage: Outage, suspects: Sequence[SuspectChange], source: Sn
         if readers:
             affected = f"The recovery affects {_AFFECTED['variables']}, including {listed(readers, MAX_LISTED)}."
         sentences = text, affected, _other_items(outage, source, action), _restart(outage), _PREVIEW
-        return NextStep(" ".join(filter(None, sentences)), _preview(source, action))
+        return NextStep(" ".join(filter(None, sentences)), _dry_run_command(source, action))
     keys = [
         suspect.action.key for suspect in suspects if suspect.rank < Rank.WEAK and suspect.action.table == "variables"
     ]
-    paths = _deleted_variables(outage, source, keys) or [_path("variables", action.key)]
+    paths = _deleted_variables(outage, source, keys) or [_object_path("variables", action.key)]
     text = f"Unless {name} was deleted on purpose, recover it from {file}."
     if len(paths) > 1:
         text = f"Unless the {len(paths):,} variables were deleted on purpose, recover them from {file}."
@@ -151,7 +151,7 @@ def _deleted_variables(outage: Outage, source: Snapshot, keys: Sequence[tuple[st
     """Return the paths of those of some variables that are gone, and that a snapshot can bring back."""
     existing = outage.cluster.snapshot.records("variables")
     deleted = [key for key in dict.fromkeys(keys) if key not in existing and _can_decrypt(outage, source, key)]
-    return [_path("variables", key) for key in deleted]
+    return [_object_path("variables", key) for key in deleted]
 
 
 def _other_readers(outage: Outage, variable: Action) -> list[str]:
@@ -188,15 +188,15 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
             f"Nomad can't change a {live.kind} into a {saved.kind}, so for a recovery the job must be purged first. "
             "That stops it, and can lose the data on its sticky disks."
         )
-    doubt = _doubt(outage, seen.index, cause)
+    doubt = _describe_other_losses(outage, seen.index, cause)
     if outage.now.spec is None:
         doubt = doubt or missing_node(outage, saved)
     if has_failed:
         doubt = f"Job {outage.name} did not fully work before it was purged, so a recovery may not repair it."
     if doubt:
         text = f"You can recover job {outage.name} from {seen.source}. {doubt} {_PREVIEW}"
-        return NextStep(text, _preview(source, cause.action))
-    path = _path("jobs", outage.key)
+        return NextStep(text, _dry_run_command(source, cause.action))
+    path = _object_path("jobs", outage.key)
     if outage.now.spec is not None:
         text = f"{CORRECT} {outage.name}, or recover the job as it was before the purge. {_ASKS}"
         return NextStep(text, _recover(source, path, "--overwrite"))
@@ -207,7 +207,7 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     return NextStep(f"{text} The job comes back as it was in that snapshot. {_ASKS}", _recover(source, *needs, path))
 
 
-def _doubt(outage: Outage, since: int, cause: JobEdit) -> str:
+def _describe_other_losses(outage: Outage, since: int, cause: JobEdit) -> str:
     """Return what a recovery from the snapshot with a Raft index would lose apart from the cause, or ""."""
     for edit in outage.edits:
         if edit.version <= since or edit.action == cause.action or edit.after is None:
@@ -241,6 +241,6 @@ def _deleted_needs(outage: Outage, source: Snapshot, job: Job) -> list[str]:
     paths = []
     namespace = (job.Namespace,)
     if namespace in source.records("namespaces") and namespace not in outage.cluster.snapshot.records("namespaces"):
-        paths.append(_path("namespaces", namespace))
+        paths.append(_object_path("namespaces", namespace))
     required = [reading.key for reading in variables_read(job) if reading.kind == "required"]
     return [*paths, *_deleted_variables(outage, source, required)]

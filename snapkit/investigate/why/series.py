@@ -66,7 +66,7 @@ class SnapshotSeries:
         self.times = ActionTimes(snapshots)
         self.latest = ClusterHealth(snapshots[-1])
         self.variables = VariableReader(snapshots)
-        self._indexes = _indexes(snapshots)
+        self._indexes = _raft_indexes(snapshots)
         self.has_log = log is not None
         self.was_restored_since = log is not None and log._is_restored_after(self._indexes[-1])
         self._log = None if log is None else _without_reverted(log, snapshots)
@@ -129,7 +129,7 @@ class SnapshotSeries:
         if action.time is None or action.action in BY_NOMAD:
             return []
         found = []
-        for other in self._around(action):
+        for other in self._actions_in_same_period(action):
             is_near = other.time is not None and abs(other.time - action.time) <= SECOND
             is_by_user = other.action not in BY_NOMAD and not other.is_routine and not other.doubt
             has_other_token = bool(other.accessor and action.accessor) and other.accessor != action.accessor
@@ -142,7 +142,7 @@ class SnapshotSeries:
                 found.append(other)
         return found
 
-    def _around(self, action: Action) -> Sequence[Action]:
+    def _actions_in_same_period(self, action: Action) -> Sequence[Action]:
         """Return at least the actions between the same two snapshots as an action."""
         if self._all_actions is not None:
             return self._all_actions
@@ -159,7 +159,7 @@ class SnapshotSeries:
         for action in table.get(job, ()):
             has_no_version = action.action == Verb.SCALED and action.after is None
             if action.action in _JOB_WRITES and not has_no_version:
-                edits.append(JobEdit(action, _job(action.before), _job(action.after)))
+                edits.append(JobEdit(action, _decode_job(action.before), _decode_job(action.after)))
         return edits
 
     def jobs_ever(self, matches: Callable[[Job], object]) -> list[JobKey]:
@@ -231,7 +231,7 @@ def _without_reverted(log: Log, snapshots: Sequence[Snapshot]) -> Log:
 
     A restore after the last snapshot has reverted nothing that the series shows.
     """
-    indexes = _indexes(snapshots)
+    indexes = _raft_indexes(snapshots)
     spans = []
     for first_skipped, restore in log._restores:
         if restore <= indexes[-1]:
@@ -239,7 +239,9 @@ def _without_reverted(log: Log, snapshots: Sequence[Snapshot]) -> Log:
             spans.append(range(previous + 1, first_skipped))
     if not spans:
         return log
-    reverted = {index for index in (*log._entries, *_indexes(log.snapshots)) if any(index in span for span in spans)}
+    reverted = {
+        index for index in (*log._entries, *_raft_indexes(log.snapshots)) if any(index in span for span in spans)
+    }
     states = [each for each in all_snapshots(snapshots, log) if each.meta.index not in reverted]
     deletions = defaultdict(list)  # Snapshots have no index for these.
     for row in log.rows(people=True):
@@ -252,14 +254,14 @@ def _without_reverted(log: Log, snapshots: Sequence[Snapshot]) -> Log:
             reverted.discard(candidates[-1])
         elif action.index is not None:
             reverted.discard(action.index)
-    return log._without(reverted)
+    return log._without_indexes(reverted)
 
 
-def _indexes(snapshots: Sequence[Snapshot]) -> list[int]:
+def _raft_indexes(snapshots: Sequence[Snapshot]) -> list[int]:
     return [snapshot.meta.index or 0 for snapshot in snapshots]
 
 
-def _job(record: bytes | None) -> Job | None:
+def _decode_job(record: bytes | None) -> Job | None:
     return None if record is None else decoded(record, Job)
 
 

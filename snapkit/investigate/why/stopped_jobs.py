@@ -30,10 +30,10 @@ def stops(outage: Outage) -> list[SuspectChange]:
     stop = SuspectChange(edits[-1].action, Rank.PROVEN, _clues_to_stop(outage, edits[-1].action))
     purges = [stop._replace(action=edit.action) for edit in edits[:-1] if edit.action.action == Verb.PURGED]
     for action in reversed(outage.actions("namespaces", (outage.spec.Namespace,))):
-        banned = _banned(action.after, outage.spec)
+        banned = _forbidden_setting(action.after, outage.spec)
         if not banned:
             break
-        if action.before is None or not _banned(action.before, outage.spec):
+        if action.before is None or not _forbidden_setting(action.before, outage.spec):
             link = f"Nomad refuses to register job {outage.name} again, because the job uses {banned}."
             reason = f"namespace {outage.spec.Namespace} forbids {banned}"
             ban = SuspectChange(action, Rank.FITS, [link]).because(reason)
@@ -59,7 +59,7 @@ def _clues_to_stop(outage: Outage, stop: Action) -> list[str]:
     return []
 
 
-def _banned(record: bytes | None, job: Job) -> str:
+def _forbidden_setting(record: bytes | None, job: Job) -> str:
     """Return a driver or network mode of a job that a namespace forbids, or "".
 
     Source: nomad/job_endpoint_validators.go in Nomad.

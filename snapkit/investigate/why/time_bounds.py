@@ -52,7 +52,7 @@ def _shutdown_time(job: Job) -> int:
 
 def _last_sign_of_work(outage: Outage, good: Observation, *, until: int) -> int:
     """Return the last recorded exit of a process before which all tasks ran, or else the time of a good snapshot."""
-    running = {(each.slot, each.task) for each in _processes(good)}
+    running = {(each.slot, each.task) for each in _running_attempts(good)}
     exits = {each.ended for each in outage.successes if each.has_exited and (each.slot, each.task) in running}
     for time in sorted(exits, reverse=True):
         if not good.time < time <= until:
@@ -67,7 +67,7 @@ def _ran_until(process: Attempt, time: int, last_seen: int) -> bool:
     return 0 < process.started <= time <= process.ended and (process.has_exited or process.ended >= last_seen)
 
 
-def _processes(good: Observation) -> list[Attempt]:
+def _running_attempts(good: Observation) -> list[Attempt]:
     """Return the processes that ran in a snapshot in which the job worked."""
     return [each for each in good.attempts if each.is_confirmed and each.started and each.ended == good.time]
 
@@ -82,7 +82,7 @@ def end_of(observations: Sequence[Observation]) -> TimeRange | None:
         return None
     before = takewhile(lambda seen: seen is not good, observations)
     bad = [seen for seen in before if seen.works is False][-1]
-    new = [each for each in _processes(good) if each.started > bad.time]
+    new = [each for each in _running_attempts(good) if each.started > bad.time]
     if not new:
         return time_range(bad.time, good.time)
     last = max(new, key=lambda each: each.started)

@@ -39,11 +39,11 @@ class VariableComparison:
                     continue
                 yield from self._removed_items(action, read, was.keys() - new.keys())
                 if action.action == Verb.DELETED and self._failure.fault == Kind.TEMPLATE:
-                    yield from self._absence(action, read)
+                    yield from self._deletion_suspects(action, read)
                 else:
                     yield from self._changed_values(action, read, was, new)
 
-    def _link(self, action: Action, read: Read) -> str:
+    def _link_sentence(self, action: Action, read: Read) -> str:
         verb = "possibly reads" if read.kind == "possible" else "reads"
         return f"Job {self._outage.name} {verb} variable {key_text(action.key)}."
 
@@ -78,7 +78,7 @@ class VariableComparison:
         """Return a write whose effect on the items is unknown, for example because it precedes the first snapshot."""
         outage = self._outage
         rank = Rank.UNUSUAL if action.action == Verb.DELETED else Rank.ROUTINE
-        suspect = SuspectChange(action, rank, [self._link(action, read)])
+        suspect = SuspectChange(action, rank, [self._link_sentence(action, read)])
         # It may have removed an item, which only the processes that started after it can miss.
         affected = (each for each in (self._failure, *outage.failures) if not outage.has_survived(action, each))
         failure = next(affected, self._failure)
@@ -118,7 +118,7 @@ class VariableComparison:
         items = {name for name in items if read.uses(name) and (name in new or name in now)}
         if not items:
             return []
-        suspect = SuspectChange(action, Rank.UNUSUAL, [self._link(action, read)])
+        suspect = SuspectChange(action, Rank.UNUSUAL, [self._link_sentence(action, read)])
         if action.action == Verb.DELETED:
             suspect.links.append("The variable was created again with other values.")
         writes = self._outage.actions("variables", action.key)
@@ -136,12 +136,12 @@ class VariableComparison:
         was, new = self._variables.items(action.before), self._variables.items(action.after)
         return set() if was is None or new is None else {name for name, _ in was.items() ^ new.items()}
 
-    def _absence(self, deletion: Action, read: Read) -> list[SuspectChange]:
+    def _deletion_suspects(self, deletion: Action, read: Read) -> list[SuspectChange]:
         """Return the deletion of a variable that is back, if the job has not recovered from waiting for it."""
         outage = self._outage
         if outage.now.works is not False or not outage.failures or outage.failures[-1].fault != Kind.TEMPLATE:
             return []
-        links = [self._link(deletion, read), "The variable has been created again since."]
+        links = [self._link_sentence(deletion, read), "The variable has been created again since."]
         step = NextStep(
             f"The variable is back. Check the current status of job {outage.name}:", outage.command("status")
         )

@@ -50,8 +50,9 @@ class VersionComparison:
             if not changes:
                 continue
             if edit.version <= self._outage.passed_version:
-                unusual[:0] = self._passed(edit, changes)  # the last one before the failure comes first
-            elif suspect := self._unusual(edit, changes):
+                # the last one before the failure comes first
+                unusual[:0] = self._worked_at_first_suspects(edit, changes)
+            elif suspect := self._never_worked_suspect(edit, changes):
                 unusual.append(suspect)
             else:
                 routine.append(edit)
@@ -103,7 +104,7 @@ class VersionComparison:
                 changes.append(change)
         for version, record in self._failing_versions.items():
             if changes and version > edit.version:
-                changes = _overlapping(changes, changes_of("jobs", before, record))
+                changes = _overlapping_changes(changes, changes_of("jobs", before, record))
         return changes
 
     @cached_property
@@ -119,7 +120,7 @@ class VersionComparison:
 
     # -- ranks
 
-    def _passed(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Iterator[SuspectChange]:
+    def _worked_at_first_suspects(self, edit: JobEdit, changes: Sequence[FieldChange]) -> Iterator[SuspectChange]:
         """Yield a version that worked at first, unless that clears it. A deployment only watches the first seconds."""
         outage, failure = self._outage, self._failure
         reported = [change for change in changes if is_reported(change, failure)]
@@ -128,7 +129,7 @@ class VersionComparison:
             failure.fault == Kind.REGISTRY_AUTH and self._was_cached(edit)
         )
         if reported and is_dormant:
-            yield self._reported(edit, reported).at_best(Rank.FITS)
+            yield self._reported_suspect(edit, reported).at_best(Rank.FITS)
             return
         if facts_of(failure.fault).is_before_start or edit.version <= outage.confirmed_version:
             return
@@ -136,13 +137,13 @@ class VersionComparison:
         if outage.fails_at_once and any(map(replaces_allocations, later)):
             return  # it started well more than once, and now it does not
         if reported:
-            yield self._reported(edit, reported).at_best(Rank.FITS)
+            yield self._reported_suspect(edit, reported).at_best(Rank.FITS)
         elif unusual := [change for change in changes if not self._routine.has(change)]:
             link = f"Job {outage.name} ran for a while after the change, but no snapshot shows it working since."
             if edit.version in outage.stable_versions:
                 link = sentence(f"{version_name(edit.action)} passed its deployment, but a task can fail after that")
             rank = Rank.WEAK if outage.fails_at_once else Rank.UNUSUAL
-            yield SuspectChange(edit.action, rank, [link], _paths(unusual))
+            yield SuspectChange(edit.action, rank, [link], _change_paths(unusual))
 
     def _was_cached(self, edit: JobEdit) -> bool:
         """Whether the job may have worked since a version without pulling its image."""
@@ -155,27 +156,27 @@ class VersionComparison:
         has_moved = any(each.node not in old_nodes for each in outage.successes)
         return not has_moved and pack("force_pull") + pack(True) not in outage.record
 
-    def _unusual(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange | None:
+    def _never_worked_suspect(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange | None:
         """Return a version that has never worked, unless it is a routine release."""
         if reported := [change for change in changes if is_reported(change, self._failure)]:
-            return self._reported(edit, reported)
+            return self._reported_suspect(edit, reported)
         unusual = [change for change in changes if not self._routine.has(change)]
         if not unusual:
             return None
         links = [f"No snapshot shows job {self._outage.name} working since that change."]
         if any(map(self._routine.has, edit.action.changes)):
             links.append(f"The change to {field_names(unusual)} is unusual for a release of this job.")
-        return SuspectChange(edit.action, Rank.NEW_VERSION, links, _paths(unusual))
+        return SuspectChange(edit.action, Rank.NEW_VERSION, links, _change_paths(unusual))
 
-    def _reported(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange:
+    def _reported_suspect(self, edit: JobEdit, changes: Sequence[FieldChange]) -> SuspectChange:
         """Return a version with changes that Nomad's report of the failure points to."""
         failure = self._failure
         version, job = version_name(edit.action), self._outage.name
         if new_task := [change for change in changes if adds_task(change, failure)]:
             reason = f'{version} added the task "{failure.task[1]}" to job {job}, and that task fails'
-            return SuspectChange(edit.action, Rank.PROVEN, [], _paths(new_task)).because(reason)
+            return SuspectChange(edit.action, Rank.PROVEN, [], _change_paths(new_task)).because(reason)
         clause = facts_of(failure.fault).version_evidence.format(version=version, job=job)
-        return SuspectChange(edit.action, Rank.PROVEN, [sentence(clause)], _paths(changes))
+        return SuspectChange(edit.action, Rank.PROVEN, [sentence(clause)], _change_paths(changes))
 
     def _routine_releases(self, releases: Sequence[JobEdit], unusual: list[SuspectChange]) -> Iterator[SuspectChange]:
         """Yield one row for the routine releases that have never worked."""
@@ -204,7 +205,7 @@ def awaiting_promotion(outage: Outage) -> Iterator[SuspectChange]:
     for edit in reversed(waiting):
         if changes := [each for each in edit.action.changes if is_in(each, ("Update.AutoPromote", "Update.Canary"))]:
             link = f"Since {version_name(edit.action)}, the canaries of job {outage.name} need a manual promotion."
-            yield SuspectChange(edit.action, Rank.PROVEN, [link], _paths(changes))
+            yield SuspectChange(edit.action, Rank.PROVEN, [link], _change_paths(changes))
             return
     for edit in waiting:
         if replaces_allocations(edit):
@@ -213,7 +214,7 @@ def awaiting_promotion(outage: Outage) -> Iterator[SuspectChange]:
             return
 
 
-def _overlapping(changes: Sequence[FieldChange], others: Sequence[FieldChange]) -> list[FieldChange]:
+def _overlapping_changes(changes: Sequence[FieldChange], others: Sequence[FieldChange]) -> list[FieldChange]:
     """Return the changes whose path is that of one of the others, or above or below it."""
     paths = {other.path for other in others}
     parents = {parent for path in paths for parent in _with_parents(path)}
@@ -224,5 +225,5 @@ def _with_parents(path: str) -> list[str]:
     return [path, *(path[: step.start()] for step in re.finditer(r"[.\[]", path))]
 
 
-def _paths(changes: Sequence[FieldChange]) -> tuple[str, ...]:
+def _change_paths(changes: Sequence[FieldChange]) -> tuple[str, ...]:
     return tuple(change.path for change in changes)

@@ -92,7 +92,7 @@ def read_dead_allocations(client: Client, allocations: Sequence[Allocation]) -> 
     dead_allocs = []
     with phase("Reading the allocations without a process") as progress:
         for allocation in allocations:
-            record = find_as(client, f"/v1/{_path(allocation)}", Alloc, namespace=allocation.job[0])
+            record = find_as(client, f"/v1/{_allocation_api_path(allocation)}", Alloc, namespace=allocation.job[0])
             if record is None:  # The servers have collected it since.
                 continue
             job = record.job
@@ -239,7 +239,7 @@ def is_system(allocation: Allocation) -> bool:
     return allocation.job_type in SYSTEM_TYPES
 
 
-def _path(allocation: Allocation) -> str:
+def _allocation_api_path(allocation: Allocation) -> str:
     return f"allocation/{quote(allocation.id, safe='')}"
 
 
@@ -252,7 +252,7 @@ def collect(client: Client, dead_allocs: Sequence[DeadAllocation]) -> set[str]:
             if dead.is_disposable and allocation.sign not in ("forgotten", "silent"):
                 with suppress(ClusterError):  # A client refuses one that is running, unknown, or already collected.
                     with_short_timeout(client).put(
-                        f"/v1/client/{_path(allocation)}/gc", {}, namespace=allocation.job[0]
+                        f"/v1/client/{_allocation_api_path(allocation)}/gc", {}, namespace=allocation.job[0]
                     )
                     collected.add(allocation.id)
             progress(number, len(dead_allocs))
@@ -273,7 +273,7 @@ def stop(client: Client, allocations: Iterable[Allocation]) -> None:
     """Stop allocations, and wait until the scheduler has placed their replacements, or has given up."""
     evaluations = []
     for allocation in allocations:
-        evaluations.append(_write(client, f"/v1/{_path(allocation)}/stop", {}, allocation.job[0]))
+        evaluations.append(_write(client, f"/v1/{_allocation_api_path(allocation)}/stop", {}, allocation.job[0]))
     _wait_for_scheduler(client, evaluations)
 
 

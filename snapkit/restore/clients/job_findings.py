@@ -97,7 +97,9 @@ def job_findings(
         elif state == "degraded":
             count = workloads.counts[job]
             as_before = ", as in the snapshot" if count.running == count.in_snapshot else ""
-            yield reporter.idle(job, f"Only {count} allocations are running{as_before}. {_reasons(by_job[job])}")
+            yield reporter.idle(
+                job, f"Only {count} allocations are running{as_before}. {_describe_failures(by_job[job])}"
+            )
         elif state == "starting":
             as_before = f" {DOWN_BEFORE}" if job in workloads.down_before else ""
             yield reporter.idle(job, _why_starting(in_this_state) + as_before)
@@ -138,7 +140,7 @@ class _JobReporter:
         elif job in self.waiting_for_data:
             sentences.append("The job waits for its data.")
         check = JOB_LOST if allocations[0].state == "lost" else JOB_FAILED
-        return _finding(check, job, " ".join(sentences), self._restart_advice(allocations[0]))
+        return _job_finding(check, job, " ".join(sentences), self._restart_advice(allocations[0]))
 
     def _restart_advice(self, ended: Allocation) -> str:
         """Return "" if the check's own advice fits."""
@@ -159,11 +161,13 @@ class _JobReporter:
 
     def down(self, job: JobKey, allocations: Sequence[Allocation]) -> Finding:
         count = self.workloads.counts[job]
-        message = f"{count} allocations running; the snapshot had {count.in_snapshot:,}. {_reasons(allocations)}"
+        message = (
+            f"{count} allocations running; the snapshot had {count.in_snapshot:,}. {_describe_failures(allocations)}"
+        )
         if job in self.in_steps:
-            return _finding(JOB_DOWN, job, message, FOLLOW_STEPS)
+            return _job_finding(JOB_DOWN, job, message, FOLLOW_STEPS)
         advice = _purge_silent_node(allocations) or _see_status(job)
-        return _finding(JOB_DOWN, job, message, f"{advice.text}. {remedy('repair_again')}", advice.command)
+        return _job_finding(JOB_DOWN, job, message, f"{advice.text}. {remedy('repair_again')}", advice.command)
 
     def unknown(self, job: JobKey, allocations: Sequence[Allocation]) -> Finding:
         if job in self.workloads.elsewhere:
@@ -175,7 +179,7 @@ class _JobReporter:
         advice = _how_to_find_out(job, waits_for_data=waits_for_data)
         if not waits_for_data:
             advice = self.data_first + advice
-        return _finding(JOB_UNKNOWN, job, message, advice)
+        return _job_finding(JOB_UNKNOWN, job, message, advice)
 
     def waits_for_purge(self, job: JobKey, allocations: Sequence[Allocation]) -> bool:
         nodes = {allocation.node for allocation in allocations}
@@ -184,15 +188,15 @@ class _JobReporter:
     def on_replaced_nodes(self, job: JobKey, allocations: Sequence[Allocation]) -> Finding:
         labelled = [replace(each, node_name=self.replaced_nodes[each.node]) for each in allocations]
         if self.workloads.jobs[job] == "unknown":
-            return _finding(JOB_UNKNOWN, job, _why_unknown(labelled), FOLLOW_STEPS)
-        return _finding(JOB_IDLE, job, f"The job waits for {_node_names(labelled)} to start it.", FOLLOW_STEPS)
+            return _job_finding(JOB_UNKNOWN, job, _why_unknown(labelled), FOLLOW_STEPS)
+        return _job_finding(JOB_IDLE, job, f"The job waits for {_node_names(labelled)} to start it.", FOLLOW_STEPS)
 
     def starts_with_agents(self, job: JobKey) -> bool:
         return self.may_have_newer and self.repair is not None and job in self.repair.restarted
 
     def idle(self, job: JobKey, message: str) -> Finding:
         advice = _Advice(FOLLOW_STEPS) if self.may_have_newer else _see_status(job)
-        return _finding(JOB_IDLE, job, message, advice.text, advice.command)
+        return _job_finding(JOB_IDLE, job, message, advice.text, advice.command)
 
 
 def _see_status(job: JobKey) -> _Advice:
@@ -200,7 +204,7 @@ def _see_status(job: JobKey) -> _Advice:
     return _Advice(f"For the reason, run `{command}`", command)
 
 
-def _finding(check: str, job: JobKey, message: str, advice: str, command: str = "") -> Finding:
+def _job_finding(check: str, job: JobKey, message: str, advice: str, command: str = "") -> Finding:
     finding = CHECKS[check].finding(f"job {key_text(job)}", message.strip(), advice)
     return replace(finding, job=job, command=command)
 
@@ -236,14 +240,14 @@ def _what_has_ended(allocations: Sequence[Allocation], *, may_have_newer: bool) 
 def _why_starting(allocations: Sequence[Allocation]) -> str:
     if not allocations:
         return "The job has no running allocation."
-    return _reasons(allocations) or f"It is starting ({counted(len(allocations), 'allocation')})."
+    return _describe_failures(allocations) or f"It is starting ({counted(len(allocations), 'allocation')})."
 
 
 def _node_names(allocations: Sequence[Allocation]) -> str:
     return listed(sorted({allocation.node_name or allocation.node for allocation in allocations}), MAX_LISTED)
 
 
-def _reasons(allocations: Sequence[Allocation]) -> str:
+def _describe_failures(allocations: Sequence[Allocation]) -> str:
     """Name the tasks and checks that keep allocations from working."""
     tasks: set[str] = set()
     checks: set[str] = set()
@@ -320,7 +324,7 @@ def crowded_jobs(workloads: Workloads, repair: Repair) -> Iterator[Finding]:
             message = f"All {len(allocations):,} allocations of the group {group} are on {allocations[0].node_name}."
             stop = nomad_command("alloc stop", allocations[-1].id, namespace=job[0], detach=True)
             advice = f"To spread them, stop one at a time: `{stop}`"
-            yield _finding(ONE_NODE, job, message, advice, stop)
+            yield _job_finding(ONE_NODE, job, message, advice, stop)
 
 
 def consul_findings(workloads: Workloads, restored: Snapshot, restored_index: int) -> Iterator[Finding]:

@@ -137,7 +137,7 @@ def _free_volumes(client: Client, down: Iterable[JobKey]) -> Iterator[OperatorSt
         )
 
 
-def _field(allocation: str, namespace: str, name: str) -> str:
+def _print_field_command(allocation: str, namespace: str, name: str) -> str:
     """Return the command that prints a field of an allocation. `allocation` is a word for the shell."""
     return f"{nomad_command('alloc status', namespace=namespace, t='{{.' + name + '}}')} {allocation}"
 
@@ -145,7 +145,7 @@ def _field(allocation: str, namespace: str, name: str) -> str:
 def _wait_for_reports(allocations: Sequence[Allocation]) -> Iterator[OperatorStep]:
     loops = []
     for allocation in allocations:
-        status = _field(shlex.quote(allocation.id), allocation.job[0], "ClientStatus")
+        status = _print_field_command(shlex.quote(allocation.id), allocation.job[0], "ClientStatus")
         loops.append(f"until {status} | grep -qxE 'complete|failed'; do sleep 1; done")
     if loops:
         yield OperatorStep("Wait until Nomad has noticed the restart.", " && ".join(loops))
@@ -159,8 +159,11 @@ def _collect_command(allocation: Allocation) -> str:
 def _replace_sticky(dead: Allocation) -> OperatorStep:
     namespace = dead.job[0]
     stop = nomad_command("alloc stop", dead.id, namespace=namespace, detach=True)
-    successor = f'"$({_field(shlex.quote(dead.id), namespace, "NextAllocation")})"'
-    wait = f"until {_field(successor, namespace, 'ClientStatus')} 2>/dev/null | grep -qx running; do sleep 1; done"
+    successor = f'"$({_print_field_command(shlex.quote(dead.id), namespace, "NextAllocation")})"'
+    wait = (
+        f"until {_print_field_command(successor, namespace, 'ClientStatus')} 2>/dev/null | grep -qx running; do sleep "
+        "1; done"
+    )
     text = (
         f"Replace {key_text(dead.job)} on {dead.node_name}. The command waits until the replacement runs with the "
         "sticky data, and then deletes the old directory. If it does not end, do not go on: "

@@ -130,11 +130,13 @@ class Repairer:
             workloads = self._replace_all(workloads, named)
             started = time.monotonic()
             with phase("Waiting for the jobs") as progress:
-                while not self._due(workloads, named) and (waiting := self._waiting(workloads, started, timeout)):
+                while not self._allocations_to_replace(workloads, named) and (
+                    waiting := self._jobs_to_wait_for(workloads, started, timeout)
+                ):
                     progress(len(workloads.jobs) - len(waiting), len(workloads.jobs))
                     time.sleep(POLL_INTERVAL)
                     workloads = self._watch.read()
-            if not self._due(workloads, named):
+            if not self._allocations_to_replace(workloads, named):
                 return workloads
 
     def _hand_over(self, excluded: Collection[JobKey]) -> bool:
@@ -157,7 +159,9 @@ class Repairer:
         The other jobs wait too. Their repair could fill the node of a sticky job. It also makes nodes eligible, after
         which Nomad evaluates all their jobs, and replaces a failed allocation by itself.
         """
-        while dead := [each for each in self._due(workloads, named) if self._has_to_wait(each, named)]:
+        while dead := [
+            each for each in self._allocations_to_replace(workloads, named) if self._has_to_wait(each, named)
+        ]:
             self._awaited.update(allocation.id for allocation in dead)
             self._repair.outlasting.update(self._newer_tasks.wait(dead))
             workloads = self._watch.read()
@@ -173,7 +177,7 @@ class Repairer:
             self._traits[job] = live_traits(self._client, job)
         return self._traits[job]
 
-    def _due(self, workloads: Workloads, named: Collection[str]) -> list[Allocation]:
+    def _allocations_to_replace(self, workloads: Workloads, named: Collection[str]) -> list[Allocation]:
         """Return the allocations to replace now."""
         candidates = []
         for allocation in workloads.to_restart(named):
@@ -202,7 +206,7 @@ class Repairer:
         return bool(self._ignoring) and allocation.job_type == "service" and traits.must_run_once
 
     def _replace_all(self, workloads: Workloads, named: Collection[str]) -> Workloads:
-        due = self._hold_without_data(self._due(workloads, named))
+        due = self._hold_without_data(self._allocations_to_replace(workloads, named))
         if not due:
             return workloads
         has_new_job = any(allocation.job not in self._attempts for allocation in due)
@@ -229,7 +233,7 @@ class Repairer:
         self._repair.without_data.update(each.id for each in lacking)
         # Any evaluation of a job replaces its failed allocations, so its other replicas have to wait too.
         jobs = {each.job for each in lacking if each.state == "failed"}
-        return self._hold(due, [*lacking, *(each for each in due if each.job in jobs)])
+        return self._without_held(due, [*lacking, *(each for each in due if each.job in jobs)])
 
     def _hold_in_place(self, due: Sequence[Allocation]) -> list[Allocation]:
         """Hold back the dead allocations whose clients would delete the data at a stop, and return the others."""
@@ -237,9 +241,9 @@ class Repairer:
         due = self._hold_without_data(due)
         in_place = [each for each in at_risk if each in due]
         self._repair.in_place += in_place
-        return self._hold(due, in_place)
+        return self._without_held(due, in_place)
 
-    def _hold(self, due: Sequence[Allocation], held: Sequence[Allocation]) -> list[Allocation]:
+    def _without_held(self, due: Sequence[Allocation], held: Sequence[Allocation]) -> list[Allocation]:
         held_ids = {allocation.id for allocation in held}
         self._handled |= held_ids
         self._repair.held.update(allocation.job for allocation in held)
@@ -261,7 +265,7 @@ class Repairer:
             return replace(allocation, sign="ended")
         return allocation
 
-    def _waiting(self, workloads: Workloads, started: float, timeout: float) -> set[JobKey]:
+    def _jobs_to_wait_for(self, workloads: Workloads, started: float, timeout: float) -> set[JobKey]:
         if self._ignoring:
             return set()
         elapsed = time.monotonic() - started

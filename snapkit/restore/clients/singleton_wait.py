@@ -107,9 +107,9 @@ class NewerTasks:
         running = self.running(dead)
         awaited = _ending_before(running, limit)
         if awaited:
-            self._tell(self._announcement(awaited))
+            self._tell(self._waiting_message(awaited))
         while awaited:
-            with phase(_countdown(awaited)):
+            with phase(_countdown_text(awaited)):
                 time.sleep(POLL_INTERVAL)
                 running = self.running([allocation for allocation in dead if allocation.job in running])
             awaited = _ending_before(running, limit)
@@ -142,8 +142,8 @@ class NewerTasks:
             for node, deadline in deadlines.items():
                 (unprobed if math.isinf(deadline) else stopping).add(node)
         # `unreachable.py` decides about the jobs of clients that do not respond.
-        self._settled |= self._unreachable(unprobed - self._settled)
-        collectors = self._collectors(stopping - self._settled)
+        self._settled |= self._unreachable_nodes(unprobed - self._settled)
+        collectors = self._fetch_collectors(stopping - self._settled)
         if idle := {node for node, collector in collectors.items() if collector == "idle"}:
             self._settled |= idle
             self._idle |= idle
@@ -160,7 +160,7 @@ class NewerTasks:
         by_job = self._deadlines_by_job(dead)
         return {job for job, deadlines in by_job.items() if deadlines.keys() - self._idle}
 
-    def _unreachable(self, nodes: set[str]) -> set[str]:
+    def _unreachable_nodes(self, nodes: set[str]) -> set[str]:
         for attempt in range(ATTEMPTS):
             if nodes and attempt and not self._is_served:
                 time.sleep(RETRY_PAUSE)
@@ -201,12 +201,12 @@ class NewerTasks:
         names = sorted(self._nodes.get(node, NodeStub()).Name or node for node in unprobed or seconds)
         return NewerTask(tuple(names), max(seconds.values()), min_wait)
 
-    def _collectors(self, nodes: Collection[str]) -> dict[str, Collector]:
+    def _fetch_collectors(self, nodes: Collection[str]) -> dict[str, Collector]:
         trusted = set(filter(self._is_trusted, nodes))
         client = with_short_timeout(self._client)
 
         def ask(node: str) -> Collector:
-            profile = _profile(client, node)
+            profile = _fetch_goroutine_profile(client, node)
             if COLLECTING in profile:
                 return "busy"
             return "idle" if node in trusted and COLLECTOR in profile else "unknown"
@@ -221,16 +221,16 @@ class NewerTasks:
     def _nodes(self) -> dict[str, NodeStub]:
         return {node.ID: node for node in list_nodes(self._client)}
 
-    def _announcement(self, awaited: Mapping[JobKey, NewerTask]) -> str:
+    def _waiting_message(self, awaited: Mapping[JobKey, NewerTask]) -> str:
         task = combined(awaited.values())
         duration = f"up to {math.ceil(self._time_left):,} s"
         if task.min_wait == task.seconds:
             duration = f"{math.ceil(task.seconds):,} s"
         nodes = listed(task.nodes, MAX_LISTED)
-        return f"Waiting {duration} for the running tasks of {_names(awaited)} to stop on {nodes}."
+        return f"Waiting {duration} for the running tasks of {_join_job_names(awaited)} to stop on {nodes}."
 
 
-def _profile(client: Client, node: str) -> bytes:
+def _fetch_goroutine_profile(client: Client, node: str) -> bytes:
     """Return a client's goroutine profile. Without one, the time decides, so a failed request is repeated."""
     for attempt in range(ATTEMPTS):
         if attempt:
@@ -248,7 +248,7 @@ def _ending_before(tasks: Mapping[JobKey, NewerTask], limit: float) -> dict[JobK
     return {job: task for job, task in tasks.items() if task.min_wait < time_left}
 
 
-def _countdown(awaited: Mapping[JobKey, NewerTask]) -> str:
+def _countdown_text(awaited: Mapping[JobKey, NewerTask]) -> str:
     task = combined(awaited.values())
     if task.seconds <= 0:
         return "Waiting for tasks that are overdue to stop"
@@ -256,5 +256,5 @@ def _countdown(awaited: Mapping[JobKey, NewerTask]) -> str:
     return f"Waiting for tasks to stop ({bound}{math.ceil(task.seconds):,} s left)"
 
 
-def _names(jobs: Iterable[JobKey]) -> str:
+def _join_job_names(jobs: Iterable[JobKey]) -> str:
     return listed(sorted(map(key_text, jobs)), MAX_LISTED)

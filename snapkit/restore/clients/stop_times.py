@@ -26,9 +26,9 @@ def stop_time(job: Job, group_name: str) -> float:
     slowest: defaultdict[str, float] = defaultdict(float)
     for task in group.tasks:
         kind = _kind_of(task)
-        seconds = POSTSTOP if kind == "poststop" else _seconds(task.ShutdownDelay) + _seconds(task.KillTimeout)
+        seconds = POSTSTOP if kind == "poststop" else _to_seconds(task.ShutdownDelay) + _to_seconds(task.KillTimeout)
         slowest[kind] = max(slowest[kind], seconds)
-    return _seconds(group.ShutdownDelay) + sum(slowest.values()) + CLEANUP
+    return _to_seconds(group.ShutdownDelay) + sum(slowest.values()) + CLEANUP
 
 
 def queue_time(others: Sequence[float]) -> float:
@@ -49,5 +49,5 @@ def _kind_of(task: Task) -> str:
     return "sidecar" if task.Lifecycle and task.Lifecycle.Sidecar else "main"
 
 
-def _seconds(nanoseconds: int | None) -> float:
+def _to_seconds(nanoseconds: int | None) -> float:
     return max(nanoseconds or 0, 0) / SECOND

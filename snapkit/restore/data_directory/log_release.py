@@ -96,10 +96,10 @@ def possible_releases(entries: Sequence[Entry], state: Snapshot | None) -> str:
     requests show `>=1.8.3,<1.10.0`. With `>=1.9.0` from the state, the result is `>=1.9.0,<1.10.0`. With `>=2.0.1` it
     is only that: the servers were upgraded after they had written the requests.
     """
-    sampled = list(islice(_requests(entries, *SAMPLED), SAMPLES))
-    bounds = _bounds([entry for entry in sampled if entry.term == sampled[0].term])
-    rare = list(islice(_requests(entries, "SchedulerConfig"), SAMPLES))
-    bounds += [bound for bound in _bounds([*sampled, *rare]) if bound.startswith(">")]
+    sampled = list(islice(_entries_with_requests(entries, *SAMPLED), SAMPLES))
+    bounds = _version_bounds([entry for entry in sampled if entry.term == sampled[0].term])
+    rare = list(islice(_entries_with_requests(entries, "SchedulerConfig"), SAMPLES))
+    bounds += [bound for bound in _version_bounds([*sampled, *rare]) if bound.startswith(">")]
     bounds += [f">={release}" for release in set(map(first_release, entries)) if release]
     if state is not None:
         bounds += [bound for bound in state.meta.version_range.split(",") if bound.startswith(">")]
@@ -110,7 +110,7 @@ def possible_releases(entries: Sequence[Entry], state: Snapshot | None) -> str:
     return ",".join([*lower[-1:], *upper])
 
 
-def _bounds(entries: Sequence[Entry]) -> list[str]:
+def _version_bounds(entries: Sequence[Entry]) -> list[str]:
     bodies = (memoryview(entry.data)[1:] for entry in entries)
     requests = ((unpack(body), REQUEST) for body in bodies)
     return version_range((), requests).split(",")
@@ -120,7 +120,7 @@ def newest_client(entries: Sequence[Entry], state: Snapshot | None) -> str:
     """Return the newest release of the clients, which is most likely that of the servers. Empty without clients."""
     # There may be many requests, so they are searched without unpacking them. In msgpack, the length of a short string
     # is in the byte before it: ad is 13, and a0 to bf are 0 to 31.
-    registrations = b"".join(entry.data for entry in _requests(entries, "NodeRegister"))
+    registrations = b"".join(entry.data for entry in _entries_with_requests(entries, "NodeRegister"))
     versions = re.findall(rb"\xadnomad\.version[\xa0-\xbf](\d+\.\d+\.\d+)", registrations)
     releases = {text(version) for version in versions}
     if state is not None:
@@ -130,7 +130,7 @@ def newest_client(entries: Sequence[Entry], state: Snapshot | None) -> str:
     return max(known, key=parse, default="")
 
 
-def _requests(entries: Sequence[Entry], *names: str) -> Iterator[Entry]:
+def _entries_with_requests(entries: Sequence[Entry], *names: str) -> Iterator[Entry]:
     """Yield the entries with requests of some types, the newest first."""
     for entry in reversed(entries):
         request = request_type_of(entry)

@@ -21,14 +21,14 @@ def checked_object(client: Client, path: str, table: str, value: object) -> Obje
     """
     if not isinstance(value, dict):
         raise wrong_type(client, path, "Expected an object")
-    if place := _mismatch(value, BY_TABLE[table].type, "$") or _mismatched_item(table, value):
+    if place := _find_type_mismatch(value, BY_TABLE[table].type, "$") or _mismatched_item(table, value):
         raise wrong_type(client, path, f"Unexpected type at '{place}'")
     if table in _IDS and not value.get(_IDS[table]):
         raise incomplete_response(client, path, f"the {_IDS[table]}")
     return value
 
 
-def _mismatch(value: object, type_: Type, place: str) -> str:
+def _find_type_mismatch(value: object, type_: Type, place: str) -> str:
     """Return the place of the first value whose type is not that of the schema, or "" if there is none."""
     if value is None or type_.kind == "any":
         return ""
@@ -48,7 +48,7 @@ def _mismatch(value: object, type_: Type, place: str) -> str:
             parts.append((item, field.type, f"{place}.{field.json}"))
     else:
         return place
-    return next(filter(None, (_mismatch(*part) for part in parts)), "")
+    return next(filter(None, (_find_type_mismatch(*part) for part in parts)), "")
 
 
 def _mismatched_item(table: str, value: Object) -> str:

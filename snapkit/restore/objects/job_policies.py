@@ -30,24 +30,29 @@ def note_policies(client: Client, snapshot: Snapshot, steps: Sequence[Step]) -> 
     for obj, job, policies in _not_recovered(snapshot, [step.obj for step in jobs.values()], written):
         step = jobs[obj.live_key]
         try:
-            lost = [policy for policy in policies if not _applies(find(policy.Name), job)]
+            lost = [policy for policy in policies if not _policy_applies(find(policy.Name), job)]
         except ServerError as error:
             if "ACL support disabled" not in error.body and step.action != "same":  # Without ACLs, no policy is needed.
-                step._add_notes(_unchecked(policies))
+                step._add_notes(_unchecked_policies_note(policies))
             continue
-        missing = [policy for policy in lost if find(policy.Name) is None and _applies(policy, job)]
+        missing = [policy for policy in lost if find(policy.Name) is None and _policy_applies(policy, job)]
         if missing:
-            problem = f"The job's tasks had the permissions of {_paths(missing)}, which the cluster lacks."
+            problem = f"The job's tasks had the permissions of {_join_policy_paths(missing)}, which the cluster lacks."
             note_lack(step, problem, "Recover that too, unless it was deleted on purpose.")
         if detached := [policy for policy in lost if policy not in missing]:
-            problem = f"The job's tasks had the permissions of {_paths(detached)}, which is not attached to them now."
+            problem = (
+                f"The job's tasks had the permissions of {_join_policy_paths(detached)}, "
+                "which is not attached to them now."
+            )
             note_lack(step, problem, "See `nomad acl policy apply`.")
 
 
 def policy_file_notes(snapshot: Snapshot, objects: Sequence[ApiObject]) -> dict[tuple[str, ...], str]:
     """Return a note for each job whose policies are not among the objects, by its `live_key`."""
     jobs = [obj for obj in objects if obj.table == "jobs"]
-    return {obj.live_key: _unchecked(policies) for obj, _, policies in _not_recovered(snapshot, jobs, objects)}
+    return {
+        obj.live_key: _unchecked_policies_note(policies) for obj, _, policies in _not_recovered(snapshot, jobs, objects)
+    }
 
 
 def _not_recovered(
@@ -65,12 +70,12 @@ def _not_recovered(
             continue
         job = as_job(obj.body)
         original = msgspec.structs.replace(job, Namespace=namespace, ID=name)
-        had = [policy for policy in policies if _applies(policy, original)]
-        if remaining := [policy for policy in had if not _applies(bodies.get(policy.Name), job)]:
+        had = [policy for policy in policies if _policy_applies(policy, original)]
+        if remaining := [policy for policy in had if not _policy_applies(bodies.get(policy.Name), job)]:
             yield obj, job, remaining
 
 
-def _applies(policy: Policy | Object | None, job: Job) -> bool:
+def _policy_applies(policy: Policy | Object | None, job: Job) -> bool:
     packed = msgspec.msgpack.encode(policy)
     return any(rules_for(packed, job, group, task.Name) is not None for group, task in tasks_of(job))
 
@@ -79,9 +84,12 @@ def _live_policy(client: Client, name: str) -> Object | None:
     return find_live(client, ApiObject("acl_policies", (name,), (name,), {}))
 
 
-def _unchecked(policies: Sequence[Policy]) -> str:
-    return f"The job's tasks had the permissions of {_paths(policies)}. Check that the cluster still grants them."
+def _unchecked_policies_note(policies: Sequence[Policy]) -> str:
+    return (
+        f"The job's tasks had the permissions of {_join_policy_paths(policies)}. "
+        "Check that the cluster still grants them."
+    )
 
 
-def _paths(policies: Sequence[Policy]) -> str:
+def _join_policy_paths(policies: Sequence[Policy]) -> str:
     return listed([f"acl_policies/{policy.Name}" for policy in policies], MAX_LISTED)

@@ -32,7 +32,9 @@ def validate_jobs(client: Client, snapshot: Snapshot, release: str) -> tuple[lis
             progress(done, len(positions))
             place = f"job {job.get('Namespace')}/{job.get('ID')}"
             try:
-                errors = [error for error in _errors(client, job) if not _OF_CONFIGURATION.match(error)]
+                errors = [
+                    error for error in _fetch_validation_errors(client, job) if not _OF_CONFIGURATION.match(error)
+                ]
             except ClusterError as error:
                 findings.append(CHECKS["rehearse.job-unchecked"].finding(place, error.message))
                 continue
@@ -43,7 +45,7 @@ def validate_jobs(client: Client, snapshot: Snapshot, release: str) -> tuple[lis
     return findings, validated
 
 
-def _errors(client: Client, job: Object) -> list[str]:
+def _fetch_validation_errors(client: Client, job: Object) -> list[str]:
     """Return the server's reasons to reject a job."""
     path = "/v1/validate/job"
     try:

@@ -51,19 +51,19 @@ class JobVariables(NamedTuple):
 def job_variables(submission: Mapping[str, Any], job: Mapping[str, Any]) -> JobVariables:
     """Return the variables of a submission as files. `job` shows whether a value overrode that of a file."""
     joined = str(submission.get("Variables") or "")
-    flags = _values(flags_as_hcl(submission))
+    flags = _parse_variable_file(flags_as_hcl(submission))
     contents = _split_files(joined)
     if len(contents) > 1 and not joined.endswith("\n"):
         # Each file ends with a line break. Nomad 2.0.5 appends the lists and maps of the flags without one.
         joined, _, collections = joined.rpartition("\n\n")
-        flags |= _values(collections)
+        flags |= _parse_variable_file(collections)
         contents = _split_files(f"{joined}\n")
     in_files = _final_values(contents)
     source = without_comments(str(submission["Source"]))
     environment = {}
     undecided = []
     for name, value in list(flags.items()):
-        if name not in in_files or _scalars(value) == _scalars(in_files[name]):
+        if name not in in_files or _expression_scalars(value) == _expression_scalars(in_files[name]):
             continue
         used = _value_used(name, (value, in_files[name]), source, job)
         if used is None:
@@ -86,7 +86,7 @@ def _split_files(joined: str) -> list[str]:
             files += [[statement.lstrip()], []]
             names.clear()
             continue
-        assigned = _values(statement)
+        assigned = _parse_variable_file(statement)
         if not names.isdisjoint(assigned):
             files.append([])
             names.clear()
@@ -96,7 +96,7 @@ def _split_files(joined: str) -> list[str]:
     return [content for content in contents if content.strip()]
 
 
-def _values(content: str) -> dict[str, str]:
+def _parse_variable_file(content: str) -> dict[str, str]:
     """Return the HCL expression of each variable in a file."""
     if content.startswith("{"):
         try:
@@ -110,7 +110,7 @@ def _values(content: str) -> dict[str, str]:
 def _final_values(contents: Sequence[str]) -> dict[str, str]:
     values: dict[str, str] = {}
     for content in contents:
-        values |= _values(content)
+        values |= _parse_variable_file(content)
     return values
 
 
@@ -118,7 +118,7 @@ def _as_file(values: Mapping[str, str]) -> str:
     return "".join(f"{name} = {value}\n" for name, value in values.items())
 
 
-def _scalars(expression: str) -> list[str]:
+def _expression_scalars(expression: str) -> list[str]:
     """Return the strings, numbers and booleans in an expression, as text."""
     return [quoted or bare for quoted, bare in _SCALAR.findall(expression)]
 
@@ -129,10 +129,10 @@ def _value_used(name: str, values: Sequence[str], source: str, job: Mapping[str,
     attributes: list[str] = []
     for line in source.splitlines():
         if re.search(reference, line):
-            attributes += map(_comparable, re.findall(r'(?<![\w-])([\w-]++)"?\s*+=', line))
-    fields = list(_fields(job))
+            attributes += map(_normalize_field_name, re.findall(r'(?<![\w-])([\w-]++)"?\s*+=', line))
+    fields = list(_walk_scalars(job))
     # A short value such as 1 is in every job, so the fields that the variable is assigned to decide, if they are known.
-    assigned = [text for field, text in fields if _comparable(field).startswith(tuple(attributes))]
+    assigned = [text for field, text in fields if _normalize_field_name(field).startswith(tuple(attributes))]
     text = "\n".join(assigned or [text for _, text in fields])
     affixes = {("", ""), *re.findall(rf"(?<![\w.])([\w.]*+)\$\{{\s*{reference}\s*\}}([\w.]*)", source)}
 
@@ -140,24 +140,24 @@ def _value_used(name: str, values: Sequence[str], source: str, job: Mapping[str,
         words = "|".join(re.escape(f"{prefix}{scalar}{suffix}") for prefix, suffix in affixes)
         return re.search(rf"(?<![\w.])(?:{words})(?![\w.])", text) is not None
 
-    present = [value for value in values if all(map(has, _scalars(value)))]
-    if len(present) == 1 and any(_scalars(present[0])):  # an empty value is in any text
+    present = [value for value in values if all(map(has, _expression_scalars(value)))]
+    if len(present) == 1 and any(_expression_scalars(present[0])):  # an empty value is in any text
         return present[0]
     return None
 
 
-def _comparable(name: str) -> str:
+def _normalize_field_name(name: str) -> str:
     """Return the name of a field in a form that is alike for HCL and JSON: `node_pool` and `NodePool`."""
     return name.replace("_", "").lower()
 
 
-def _fields(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
+def _walk_scalars(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
     """Yield the name and the text of each scalar in a job. Strings are escaped as in an expression."""
     if isinstance(value, Mapping):
         for key, item in value.items():
-            yield from _fields(item, key)
+            yield from _walk_scalars(item, key)
     elif isinstance(value, list):
         for item in value:
-            yield from _fields(item, name)
+            yield from _walk_scalars(item, name)
     elif value is not None:
         yield name, as_expression(value)

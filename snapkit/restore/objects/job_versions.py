@@ -29,10 +29,12 @@ def first_with_same_file(snapshot: Snapshot, key: tuple[str, ...], job: Mapping[
 
     Nomad copies them to a version that comes without any: a stop, a scaling, a revert, or an edit through the API.
     """
-    submitted = _submitted(snapshot, (*key, int(job.get("Version") or 0)))
+    submitted = _submission_values(snapshot, (*key, int(job.get("Version") or 0)))
     if submitted is None:
         return None
-    same = [earlier for earlier in _earlier_keys(snapshot, key, job) if _submitted(snapshot, earlier) == submitted]
+    same = [
+        earlier for earlier in _earlier_keys(snapshot, key, job) if _submission_values(snapshot, earlier) == submitted
+    ]
     oldest = _first_not_stopped(snapshot, same[::-1], job)
     if oldest is None:
         return None
@@ -65,7 +67,7 @@ def _first_not_stopped(
     return None
 
 
-def _submitted(snapshot: Snapshot, key: tuple[Any, ...]) -> list[Any] | None:
+def _submission_values(snapshot: Snapshot, key: tuple[Any, ...]) -> list[Any] | None:
     if key not in snapshot.records("job_submissions"):
         return None
     submission = snapshot.get("job_submissions", *key, reveal=True)
@@ -93,15 +95,15 @@ def started(job: dict[str, Any], running: Mapping[str, Any] | None) -> tuple[dic
 
 def _scaling_policies(job: Mapping[str, Any]) -> Iterator[tuple[tuple[str, ...], dict[str, Any]]]:
     """Yield each scaling policy after what it scales: a group, or a resource of one of its tasks."""
-    for group in _objects(job, "TaskGroups"):
+    for group in _list_of_dicts(job, "TaskGroups"):
         name = str(group.get("Name"))
         if isinstance(group.get("Scaling"), dict):
             yield (name,), group["Scaling"]
-        for task in _objects(group, "Tasks"):
-            for policy in _objects(task, "ScalingPolicies"):
+        for task in _list_of_dicts(group, "Tasks"):
+            for policy in _list_of_dicts(task, "ScalingPolicies"):
                 yield (name, str(task.get("Name")), str(policy.get("Type"))), policy
 
 
-def _objects(owner: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
+def _list_of_dicts(owner: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
     items = owner.get(name)
     return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []

@@ -34,14 +34,14 @@ def find_live(client: Client, obj: ApiObject) -> Object | None:
 
 
 def _find(client: Client, table: str, name: str, **query: str) -> Object | None:
-    path = _path(table, name)
+    path = _api_path(table, name)
     response = client.find(path, **query)
     return None if response is None else checked_object(client, path, table, response.value)
 
 
 def _find_last_version(client: Client, namespace: str, job: str) -> Object | None:
     """Return a live job by its versions. Nomad routes the path of a job such as `shop/services` to another endpoint."""
-    path = f"{_path('jobs', job)}/versions"
+    path = f"{_api_path('jobs', job)}/versions"
     found = find_as(client, path, JobVersions, namespace=namespace) or JobVersions()
     versions = [checked_object(client, path, "jobs", version) for version in found.Versions or ()]
     return max(versions, key=lambda version: version.get("Version") or 0, default=None)
@@ -66,14 +66,14 @@ def plan_job(client: Client, obj: ApiObject) -> JobPlan:
     """Return what the scheduler would do with a job. This writes nothing."""
     namespace, name = obj.target
     body = {"Job": job_to_send(obj), "Diff": True}
-    path = f"{_path('jobs', name)}/plan"
+    path = f"{_api_path('jobs', name)}/plan"
     return parse_response(client, path, client.put(path, body, namespace=namespace).value, JobPlan)
 
 
 def is_live(client: Client, table: str, name: str) -> bool:
     """Whether an object is live. True if the token may not read it, because the server checks that itself."""
     try:
-        return client.find(_path(table, name)) is not None
+        return client.find(_api_path(table, name)) is not None
     except PermissionDeniedError:
         return True
 
@@ -81,7 +81,7 @@ def is_live(client: Client, table: str, name: str) -> bool:
 def lacks_variable(client: Client, namespace: str, path: str) -> bool:
     """Whether the cluster responds that a variable does not exist. False if the token may not read it."""
     try:
-        return client.find(_path("variables", path), namespace=namespace) is None
+        return client.find(_api_path("variables", path), namespace=namespace) is None
     except PermissionDeniedError:
         return False
 
@@ -123,7 +123,7 @@ def lacks_host_volume(client: Client, namespace: str, offered_ids: Sequence[str]
     return True
 
 
-def _path(table: str, name: str) -> str:
+def _api_path(table: str, name: str) -> str:
     return BY_TABLE[table].api_path.format(quote(name, safe=""))
 
 
@@ -142,7 +142,7 @@ def write(client: Client, obj: ApiObject, live: Object | None, live_index: int) 
             return client.put("/v1/jobs", request, namespace=obj.target[0])
         case "variables":
             query = {"namespace": obj.target[0], "cas": str(live_index)}
-            response = client.put(_path("variables", obj.target[1]), body, accept=(409,), **query)
+            response = client.put(_api_path("variables", obj.target[1]), body, accept=(409,), **query)
             if response.status == 409:
                 message = "Someone else has written or locked the variable"
                 advice = "Run this again. If the variable is locked, first wait until its holder has released the lock"
@@ -151,7 +151,7 @@ def write(client: Client, obj: ApiObject, live: Object | None, live_index: int) 
         case "acl_roles" | "acl_binding_rules" if live is not None:
             return client.put(path.format(quote(live["ID"], safe="")), body | {"ID": live["ID"]})
         case "acl_tokens" if live is not None:  # the server rejects changes to the other fields
-            return client.put(_path("acl_tokens", live["AccessorID"]), live | body)
+            return client.put(_api_path("acl_tokens", live["AccessorID"]), live | body)
         case "acl_roles" | "acl_binding_rules" | "acl_auth_methods" | "acl_tokens" if live is None:
             return client.put(path.removesuffix("/{}"), body)  # the server assigns most of them an ID
         case _:

@@ -90,7 +90,9 @@ class Repeats:
         """Remember a backup if the previous one has each of its selected objects, in the same version."""
         with suppress(SnapshotError):  # The search reports it.
             last, self._last = self._last, _selected_versions(backup, self._objects)
-            if all(key in last and not _differ(key, version, last[key]) for key, version in self._last.items()):
+            if all(
+                key in last and not _versions_differ(key, version, last[key]) for key, version in self._last.items()
+            ):
                 self.files.add(file)
 
 
@@ -126,8 +128,10 @@ def search_other_backups(
             try:
                 with open_snapshot(file, identity=identity) as backup:
                     versions = _selected_versions(backup, objects)
-                changed = [key for key in versions if key in saved and _differ(key, versions[key], last_seen[key])]
-                different = [key for key in changed if _differ(key, versions[key], saved[key])]
+                changed = [
+                    key for key in versions if key in saved and _versions_differ(key, versions[key], last_seen[key])
+                ]
+                different = [key for key in changed if _versions_differ(key, versions[key], saved[key])]
             except SnapshotError:
                 result.unreadable.append(describe(file))
                 continue
@@ -161,7 +165,7 @@ def _selected_versions(snapshot: Snapshot, objects: Sequence[TableAndKey]) -> di
     return versions
 
 
-def _differ(key: tuple[str, ...], one: _Version, other: _Version) -> bool:
+def _versions_differ(key: tuple[str, ...], one: _Version, other: _Version) -> bool:
     """Whether two versions differ in what users set. A variable that can't be decrypted differs after each write."""
     if one.items is not None and other.items is not None:
         return one.items != other.items

@@ -18,7 +18,7 @@ _GRANTING = ("acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules
 
 def note_lock_out(client: Client, snapshot: Snapshot, steps: Sequence[Step], folder: str | os.PathLike[str]) -> None:
     """Mark each such object, also if it still needs `overwrite`. `folder` may be the work directory of a lock-out."""
-    reviving = [step for step in steps if step.action in ("create", "update", "keep") and _revives(step)]
+    reviving = [step for step in steps if step.action in ("create", "update", "keep") and _revives_access(step)]
     if not reviving:
         return
     try:
@@ -32,7 +32,7 @@ def note_lock_out(client: Client, snapshot: Snapshot, steps: Sequence[Step], fol
         step._lock_out = evidence
 
 
-def _revives(step: Step) -> bool:
+def _revives_access(step: Step) -> bool:
     body = step.obj.body
     match step.obj.table:
         case "acl_tokens":  # Nobody has a new secret yet.
@@ -41,11 +41,11 @@ def _revives(step: Step) -> bool:
             live_items = (step.live or {}).get("Items") or {}
             return any(live_items.get(name) != value for name, value in body["Items"].items())
         case "jobs":
-            return not _credentials(body) <= _credentials(step.live or {})
+            return not _credential_variables(body) <= _credential_variables(step.live or {})
     return step.obj.table in _GRANTING
 
 
-def _credentials(job: object) -> set[tuple[str, str]]:
+def _credential_variables(job: object) -> set[tuple[str, str]]:
     """Return the variables in a job's `env` and `meta` whose names are those of credentials, with their values."""
     settings = [(field, text) for field, text in text_fields(job) if field.startswith(("Env.", "Meta."))]
     return {(field, text) for field, text in settings if names_credential(field) and "${" not in text}

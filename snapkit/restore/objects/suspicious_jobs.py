@@ -40,14 +40,14 @@ def suspicion(obj: ApiObject, mask: Mask) -> str:
     """Return the warning about a job with an indicator of compromise; empty for any other object."""
     if obj.table != "jobs":
         return ""
-    found = dict.fromkeys(each for each in _indicators(obj) if each.id in HARD_EVIDENCE)
+    found = dict.fromkeys(each for each in _job_indicators(obj) if each.id in HARD_EVIDENCE)
     if not found:
         return ""
     evidence = " ".join(each.described("jobs", mask) for each in found)
     return plain_line(f"Job {key_text(obj.target)} looks MALICIOUS. {evidence} {_ADVICE}")
 
 
-def _indicators(obj: ApiObject) -> Iterable[Indicator]:
+def _job_indicators(obj: ApiObject) -> Iterable[Indicator]:
     """Without a server to parse it, a job file in HCL can only be searched as text."""
     if not obj.needs_parsing or "TaskGroups" in obj.body or obj.submission is None:
         return content_indicators(obj.body)

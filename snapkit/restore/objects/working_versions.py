@@ -40,7 +40,7 @@ class WorkingVersions:
         deployments = sorted(read_intact(self._snapshot, "deployments", Deployment), key=lambda each: each.CreateIndex)
         return {(each.job_key, each.JobCreateIndex, each.JobVersion): each for each in deployments}
 
-    def _history(self, job: Job) -> list[Job]:
+    def _unstopped_versions(self, job: Job) -> list[Job]:
         """Return the versions of a job up to this one that were not stopped, the newest first."""
         versions = filter(None, (decoded(record, Job) for record in self._versions[job.key]))
         history = [each for each in versions if each.CreateIndex == job.CreateIndex and each.Version <= job.Version]
@@ -53,7 +53,7 @@ class WorkingVersions:
         if not empty:
             return ""
         earlier: dict[str, str] = {}
-        for version in self._history(job):
+        for version in self._unstopped_versions(job):
             for group in version.TaskGroups or ():
                 if group.Count and group.Name in empty:
                     count = f'In version {version.Version}, group "{group.Name}" had the count {group.Count}.'
@@ -68,15 +68,15 @@ class WorkingVersions:
 
     def deployment_note(self, job: Job, *, is_renamed: bool) -> tuple[str, bool]:
         """Return a note if a job has not passed its deployment, or "". Also return whether it demands an action."""
-        if job.Stable or job.is_batch or not _runs(job):
+        if job.Stable or job.is_batch or not _has_nonzero_count(job):
             return "", False
-        history = self._history(job)
+        history = self._unstopped_versions(job)
         # A job from a Raft log can be newer than the versions and the deployments of its state.
         is_stored = bool(history) and (job.Stop or history[0].Version == job.Version)
         if not is_stored or history[0].Stable:
             return "", False
         version = history[0]
-        passed = next((each for each in history if each.Stable and _runs(each)), None)
+        passed = next((each for each in history if each.Stable and _has_nonzero_count(each)), None)
         deployment = self._deployments.get((job.key, *version.version))
         is_in_progress = False
         if deployment is None:
@@ -116,5 +116,5 @@ def without_command(note: str) -> str:
     return note.partition(_BEFORE_COMMAND)[0]
 
 
-def _runs(job: Job) -> bool:
+def _has_nonzero_count(job: Job) -> bool:
     return any(group.Count for group in job.TaskGroups or ())

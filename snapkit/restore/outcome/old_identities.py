@@ -39,7 +39,7 @@ def confirm_identities(
     for node, renewal in sorted(renewals.items(), key=lambda item: item[1].name):
         if renewal.state == "unreachable" and renewal.name in restarted:
             continue  # The check that follows the restart asks it again.
-        findings.append(_finding(renewal, is_gone=node in gone))
+        findings.append(_identity_finding(renewal, is_gone=node in gone))
         if node not in gone:
             expected[node] = renewal
     if not expected:
@@ -59,7 +59,7 @@ def _gone_nodes(session: RestoreSession, renewals: Mapping[str, Renewal]) -> Col
     return gone
 
 
-def _finding(renewal: Renewal, *, is_gone: bool) -> Finding:
+def _identity_finding(renewal: Renewal, *, is_gone: bool) -> Finding:
     place = f"node {renewal.name}"
     reason = _REASONS.get(renewal.state) or as_sentence(renewal.error)
     message = f"The upload has deleted the signing key of the node, which has not confirmed a new identity. {reason}"

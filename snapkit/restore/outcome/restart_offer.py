@@ -56,7 +56,7 @@ def accepted_jobs(session: RestoreSession, jobs: Collection[JobKey], workloads: 
     holding_ports = {each.job for each in dead if each.static_ports and each.sign != "forgotten"}
     is_data_first = bool(sticky_jobs(session, dead))
     accepted: set[JobKey] = set()
-    for offer in _offers(session, jobs):
+    for offer in _restart_offers(session, jobs):
         with_ports = tuple(job for job in (*offer.down, *offer.stopped) if job in holding_ports)
         if session.dialog.accepts(offer._replace(with_static_ports=with_ports, is_data_first=is_data_first)):
             accepted.update(offer.down, offer.stopped)
@@ -81,7 +81,7 @@ def stopped_jobs(session: RestoreSession, jobs: Iterable[JobKey]) -> list[JobKey
     return sorted(set(jobs) - wanted)
 
 
-def _offers(session: RestoreSession, jobs: Collection[JobKey]) -> list[RestartOffer]:
+def _restart_offers(session: RestoreSession, jobs: Collection[JobKey]) -> list[RestartOffer]:
     """Return the questions. The default is yes only for the jobs that were meant to run until the upload."""
     stopped = stopped_jobs(session, jobs)
     if stopped is None:

@@ -77,10 +77,10 @@ def listed_tokens(client: Client) -> Tokens:
 
 def is_locked_out_again(restored: Snapshot, live_tokens: Tokens) -> bool:
     """Whether a lock-out has deleted all tokens of a restored state. Its token's name alone proves nothing."""
-    has_unknown_token = "" in _accessors(live_tokens)
+    has_unknown_token = "" in _accessor_ids(live_tokens)
     if has_unknown_token or newest_lock_out(live_tokens) is None:
         return False
-    return _accessors(live_tokens).isdisjoint(_accessors(tokens_of(restored)))
+    return _accessor_ids(live_tokens).isdisjoint(_accessor_ids(tokens_of(restored)))
 
 
 def _may_be_same_cluster(backup: Snapshot, live: Snapshot) -> bool:
@@ -93,10 +93,10 @@ def _is_from_before(backup: Snapshot, index: int, live_tokens: Tokens) -> bool:
     if (backup.meta.index or 0) < index:
         return True
     older = [token for token in tokens_of(backup) if token.CreateIndex < index]
-    return bool(older) and _accessors(older).isdisjoint(_accessors(live_tokens))
+    return bool(older) and _accessor_ids(older).isdisjoint(_accessor_ids(live_tokens))
 
 
-def _accessors(tokens: Tokens) -> set[str]:
+def _accessor_ids(tokens: Tokens) -> set[str]:
     return {token.AccessorID for token in tokens}
 
 

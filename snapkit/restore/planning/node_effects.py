@@ -111,7 +111,7 @@ class _Prediction:
         self._restored_jobs = _stored_jobs(backup)
         self._definitions = {change.key: change.happens for change in changes if change.table == "jobs"}
         self._volumes = _changed_volumes(changes)
-        self._removed = _by_job(_removed(now, restored))
+        self._removed = _by_job(_removed_allocs(now, restored))
         self._dead = {} if are_new_servers else _by_job(_dead_allocations(now, restored))
         self._on_lost_nodes = {} if are_new_servers else _by_job(_on_lost_nodes(now, restored))
         self._relocations = Relocator(restored, now.nodes.values(), server_release).by_job()
@@ -130,28 +130,28 @@ class _Prediction:
         restored = self._restored
         removed = self._removed.get(key, [])
         dead = self._dead.get(key, [])
-        running = self._running(key)
+        running = self._running_allocs(key)
         wanted = [alloc for alloc in restored.allocs_of.get(key, ()) if alloc.is_live]
         unseen = wanted if self._has_unknown_clients else []
         # A client forgets what the servers have collected, and then reports a stop as usual.
         remembered = [alloc for alloc in dead if alloc.ID in now.allocs_by_id]
         collected = {alloc.ID for alloc in dead if alloc.ID not in now.allocs_by_id and alloc.has_sticky_disk}
         stopping = [alloc for alloc in running if not _still_runs(alloc, restored) and not _is_cut_off(alloc, now)]
-        disks = tuple(self._disks(key))
-        state = _state(self._live_jobs.get(key), running)
+        disks = tuple(self._sticky_disks(key))
+        state = _job_state(self._live_jobs.get(key), running)
         effect = JobEffect(
             *key,
-            type=mask_credentials(self._type(key), restored.snapshot.mask),
+            type=mask_credentials(self._job_type(key), restored.snapshot.mask),
             now="unknown" if self._has_unknown_clients and state == "absent" else state,
-            after=_state(self._restored_jobs.get(key), wanted),
+            after=_job_state(self._restored_jobs.get(key), wanted),
             definition=self._definitions.get(key),
-            running=_summary(running, now),
-            restored=_summary(wanted, restored),
-            stopping=_summary(stopping, now),
-            disconnected=_summary([alloc for alloc in removed if _is_cut_off(alloc, now)], now),
-            finished=_summary([alloc for alloc in removed if not alloc.is_live], now),
-            dead=_summary(dead, restored),
-            on_lost_nodes=_summary(self._on_lost_nodes.get(key, []), restored),
+            running=_summarize_allocs(running, now),
+            restored=_summarize_allocs(wanted, restored),
+            stopping=_summarize_allocs(stopping, now),
+            disconnected=_summarize_allocs([alloc for alloc in removed if _is_cut_off(alloc, now)], now),
+            finished=_summarize_allocs([alloc for alloc in removed if not alloc.is_live], now),
+            dead=_summarize_allocs(dead, restored),
+            on_lost_nodes=_summarize_allocs(self._on_lost_nodes.get(key, []), restored),
             may_be_replaced=bool(unseen),
             disks=disks,
             possible_disks=tuple(_sticky_disk(alloc, restored) for alloc in unseen if alloc.has_sticky_disk),
@@ -178,20 +178,20 @@ class _Prediction:
         except SnapshotError:  # A corrupt record may be the reason for the restore.
             return False
 
-    def _running(self, key: JobKey) -> list[Alloc]:
+    def _running_allocs(self, key: JobKey) -> list[Alloc]:
         """Return the allocations that run now, without newer ones whose nodes are gone."""
         kept = [alloc for alloc in self._now.allocs_of.get(key, ()) if alloc.ID in self._restored.allocs_by_id]
         return [alloc for alloc in (*kept, *self._removed.get(key, ())) if alloc.is_live]
 
-    def _type(self, key: JobKey) -> str:
+    def _job_type(self, key: JobKey) -> str:
         if job := self._restored_jobs.get(key) or self._live_jobs.get(key):
             return job.Type
         allocs = self._restored.allocs_of.get(key) or self._now.allocs_of[key]
         return allocs[0].job.Type
 
-    def _disks(self, key: JobKey) -> Iterator[StickyDisk]:
+    def _sticky_disks(self, key: JobKey) -> Iterator[StickyDisk]:
         holders = self._disk_holders.get(key, [])
-        heirs = _heirs(holders, self._now, self._restored)
+        heirs = _successors_by_holder(holders, self._now, self._restored)
         for holder in holders:
             disk = _sticky_disk(holder, self._now)
             if heir := heirs.get(holder.ID):
@@ -230,7 +230,7 @@ def _changed_volumes(changes: Iterable[Effect]) -> Mapping[tuple[str, str, str],
     return volumes
 
 
-def _state(job: Job | None, running: Sequence[Alloc]) -> JobState:
+def _job_state(job: Job | None, running: Sequence[Alloc]) -> JobState:
     if running:
         return "running"
     if job is None:
@@ -242,7 +242,7 @@ def _state(job: Job | None, running: Sequence[Alloc]) -> JobState:
     return "finished" if job.has_completed else "down"
 
 
-def _summary(allocs: Sequence[Alloc], cluster: ClusterState) -> Allocations:
+def _summarize_allocs(allocs: Sequence[Alloc], cluster: ClusterState) -> Allocations:
     if not allocs:
         return NONE
     versions = sorted({alloc.version[1] for alloc in allocs})
@@ -291,7 +291,7 @@ def _by_job(allocs: Iterable[Alloc]) -> Mapping[JobKey, list[Alloc]]:
     return dict(sorted(jobs.items()))
 
 
-def _removed(now: ClusterState, restored: ClusterState) -> list[Alloc]:
+def _removed_allocs(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the allocations that the restored state lacks, unless their nodes are gone."""
     present = {node.ID for node in now.nodes.values() if not node.is_terminal}
     removed = []
@@ -337,7 +337,9 @@ def disk_holders(now: ClusterState, restored: ClusterState) -> list[Alloc]:
 
 def _removed_holders(now: ClusterState, restored: ClusterState) -> list[Alloc]:
     """Return the removed allocations whose directories have sticky data."""
-    return [alloc for alloc in _removed(now, restored) if alloc.has_sticky_disk and not _has_passed_data(alloc, now)]
+    return [
+        alloc for alloc in _removed_allocs(now, restored) if alloc.has_sticky_disk and not _has_passed_data(alloc, now)
+    ]
 
 
 class RemovedDisk(NamedTuple):
@@ -354,7 +356,7 @@ def removed_disks(replaced: Snapshot, restored: Snapshot) -> list[RemovedDisk]:
     before = ClusterState(replaced)
     after = ClusterState(restored)
     disks = []
-    for holder, heir in _heirs(_removed_holders(before, after), before, after).items():
+    for holder, heir in _successors_by_holder(_removed_holders(before, after), before, after).items():
         is_late = _may_rebuild_directory(heir, before)
         disks.append(RemovedDisk(heir.job_key, holder, heir.ID, _node_name(heir, after), is_late))
     return sorted(disks)
@@ -370,7 +372,7 @@ def _may_rebuild_directory(heir: Alloc, now: ClusterState) -> bool:
     return has_migrated or heir.ID not in now.allocs_by_id
 
 
-def _heirs(holders: Iterable[Alloc], now: ClusterState, restored: ClusterState) -> dict[str, Alloc]:
+def _successors_by_holder(holders: Iterable[Alloc], now: ClusterState, restored: ClusterState) -> dict[str, Alloc]:
     """Return the restored allocation that should get the data of a holder, by its ID. Each gets only one."""
     heirs: dict[str, Alloc] = {}
     taken = set()

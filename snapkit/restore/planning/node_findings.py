@@ -57,7 +57,7 @@ def node_findings(
             yield CHECKS["preflight.deployment"].finding(job_place(job.key), deployment.prediction, advice)
 
 
-def _names(names: Iterable[str], rebuilt: Collection[str] = ()) -> str:
+def _join_node_names(names: Iterable[str], rebuilt: Collection[str] = ()) -> str:
     """List names. Give `rebuilt` for those of the backup's nodes."""
     return listed([node_label(name, "old", rebuilt) for name in sorted(set(names))], MAX_LISTED)
 
@@ -73,10 +73,10 @@ def lost_disks(jobs: Iterable[JobEffect], advice: str = "") -> Iterator[Finding]
     """Yield an error for each task group with a sticky disk that is not known to be saved."""
     for job in jobs:
         for group, disks in _by_group(job.unsaved_disks):
-            nodes = _names(disk.node for disk in disks)
+            nodes = _join_node_names(disk.node for disk in disks)
             message = f"The sticky data of {counted(len(disks), 'allocation')} on {nodes} will be deleted."
             if unknown := [disk.node for disk in disks if disk.save == "unknown"]:
-                message += f" Nomad does not show whether it is saved on {_names(unknown)}."
+                message += f" Nomad does not show whether it is saved on {_join_node_names(unknown)}."
             else:
                 message += " It is not saved."
             yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, advice)
@@ -86,7 +86,7 @@ def _possible_disks(jobs: Iterable[JobEffect], rebuilt: Collection[str]) -> Iter
     advice = f"Save this data before the restore: {SAVE_THE_DATA}"
     for job in jobs:
         for group, disks in _by_group(job.possible_disks):
-            nodes = _names((disk.node for disk in disks), rebuilt)
+            nodes = _join_node_names((disk.node for disk in disks), rebuilt)
             message = f"The backup has this group on {nodes}. If it was replaced since, its sticky data is deleted."
             yield CHECKS[DATA_LOST].finding(job_place(job.key, group), message, advice, "warning")
 
@@ -99,7 +99,7 @@ def _removed_allocations(jobs: Sequence[JobEffect]) -> Iterator[Finding]:
             yield check.finding(job_place(job.key), message)
     for job in jobs:
         if cut_off := job.disconnected:
-            message = f"{counted(cut_off.count, 'allocation')} may keep running on {_names(cut_off.nodes)}."
+            message = f"{counted(cut_off.count, 'allocation')} may keep running on {_join_node_names(cut_off.nodes)}."
             yield check.finding(job_place(job.key), message, DISCONNECTED)
     if names := [key_text(job.key) for job in jobs if job.finished]:
         count = sum(job.finished.count for job in jobs)
@@ -116,7 +116,7 @@ def _dead_allocations(jobs: Sequence[JobEffect], rebuilt: Collection[str]) -> It
             yield check.finding(job_place(job.key), message, _restart_advice(job, any_waits_for_data))
     for job in jobs:
         if lost := job.on_lost_nodes:
-            nodes = _names(lost.nodes, rebuilt)
+            nodes = _join_node_names(lost.nodes, rebuilt)
             message = f"{counted(lost.count, 'allocation')} will not run, because the backup has them on {nodes}."
             yield check.finding(job_place(job.key), message, "If such a node is gone for good, purge it")
 
@@ -139,7 +139,7 @@ def _agent_restarts(jobs: Iterable[JobEffect], rebuilt: Collection[str]) -> Iter
         if job.agent_restart is None:
             continue
         verb, reason = _RESTARTS[job.agent_restart.reason]
-        nodes = _names(job.agent_restart.nodes, rebuilt)
+        nodes = _join_node_names(job.agent_restart.nodes, rebuilt)
         message = f"It {verb} be down until you restart the Nomad agent of {nodes} ({reason})."
         if job.may_be_replaced:  # New servers need one restart of all agents anyway.
             message = f"If it was replaced since the backup, it may need a second restart of {nodes} ({reason})."
@@ -151,7 +151,7 @@ def _csi_claims(jobs: Iterable[JobEffect], rebuilt: Collection[str]) -> Iterator
     for job in jobs:
         if claims := job.csi_claims:
             subject = "If it was replaced since the backup, its" if job.may_be_replaced else "Its"
-            volumes = _names(claims.volumes)
-            nodes = _names(claims.nodes, rebuilt)
+            volumes = _join_node_names(claims.volumes)
+            nodes = _join_node_names(claims.nodes, rebuilt)
             message = f"{subject} dead allocation on {nodes} will claim the CSI volume {volumes}."
             yield CHECKS["preflight.csi-claim"].finding(job_place(job.key), message, advice)

@@ -150,7 +150,7 @@ class Plan:
 
     def _details(self) -> Iterator[str]:
         yield f"Plan ID: {self.id}"
-        for name, value in self._facts():
+        for name, value in self._labelled_facts():
             yield f"{name}: {value}"
         yield f"All changed objects: {self.summary}"
         for effect in self.effects:
@@ -169,32 +169,32 @@ class Plan:
         for finding in self.report.finding_list:
             yield f"  {finding}"
 
-    def _facts(self) -> Iterator[tuple[str, str]]:
+    def _labelled_facts(self) -> Iterator[tuple[str, str]]:
         backup = self.archive
         live = self.live
         taken = "at an unknown time"
         if backup["created"]:
-            taken = _utc(backup["created"])
+            taken = _format_utc(backup["created"])
         yield "archive", f"{describe(backup['source'])}, taken {taken}, index {backup['index']}, id {backup['id']}"
         yield "SHA-256", str(backup["sha256"])
         location = f"{live['address']}, region {live['region'] or 'unknown'}"
-        yield "cluster", f"{location}, index {live['index']} at {_utc(live['taken'])}"
+        yield "cluster", f"{location}, index {live['index']} at {_format_utc(live['taken'])}"
         yield "ClusterID", f"{live['cluster_id'] or 'none'}; to confirm, type {self.confirmation}"
         if live["servers"]:
             yield "servers", ", ".join(live["servers"])
 
     def to_html(self) -> str:
         """Return the plan as an HTML page."""
-        return page("Restore plan", [self._fragment(None)])
+        return page("Restore plan", [self._html_fragment(None)])
 
     def _repr_html_(self) -> str:
         return self._display(MAX_ROWS)
 
     def _display(self, limit: int | None, commands_file: Path | None = None, accept: Collection[str] = ()) -> str:
         """Return the fragment with the style sheet for a notebook."""
-        return display(self._fragment(limit, commands_file, accept))
+        return display(self._html_fragment(limit, commands_file, accept))
 
-    def _fragment(self, limit: int | None, commands_file: Path | None = None, accept: Collection[str] = ()) -> str:
+    def _html_fragment(self, limit: int | None, commands_file: Path | None = None, accept: Collection[str] = ()) -> str:
         """Return the plan as an HTML fragment, with at most `limit` objects, or all for None."""
         screen = plan_screen(self, accept=accept)
         every_job = None
@@ -206,7 +206,7 @@ class Plan:
             screen=screen,
             commands_file=commands_file,
             every_job=every_job,
-            known=list(self._facts()),
+            known=list(self._labelled_facts()),
             most=limit,
             report=fragment(self.report, limit),
         )
@@ -251,7 +251,7 @@ class Plan:
             message = f"The plan can't be read ({error.strerror})"
             raise SourceError(message, os.fspath(path), "Check the path").with_directory() from error
         except (ValueError, RecursionError) as error:
-            raise _not_a_plan(os.fspath(path)) from error
+            raise _not_a_plan_error(os.fspath(path)) from error
         return cls.from_json(document, os.fspath(path))
 
     @classmethod
@@ -273,7 +273,7 @@ class Plan:
         except SnapshotError as error:  # a later version wrote it
             raise RestoreError(error.message, error.place, error.advice) from error
         except (KeyError, TypeError, ValueError, AttributeError) as error:
-            raise _not_a_plan(place) from error
+            raise _not_a_plan_error(place) from error
         if is_altered:
             raise RestoreError("The plan was altered.", place, "Create a new one.")
         return plan
@@ -293,14 +293,14 @@ def closing_lines(planned: Plan, details: bool) -> Iterator[str]:
     yield f"To confirm, type {planned.confirmation}: the beginning of the live cluster's ID."
 
 
-def _utc(timestamp: Any) -> str:
+def _format_utc(timestamp: Any) -> str:
     try:
         return f"{format_time(datetime.fromisoformat(timestamp).astimezone(UTC))} UTC"
     except (TypeError, ValueError, OverflowError):
         return str(timestamp)
 
 
-def _not_a_plan(place: str) -> RestoreError:
+def _not_a_plan_error(place: str) -> RestoreError:
     advice = "Create one with `snapkit restore FILE --plan -o plan.json`"
     return RestoreError("The file is not a restore plan", place, advice)
 
@@ -367,10 +367,10 @@ def plan_from(inputs: PreflightInputs) -> Plan:
         live, backup, is_secondary=inputs.is_secondary, client=inputs.client, server_release=inputs.target
     )
     report = run_checks(inputs, predicted)
-    return Plan(archive_facts, live_facts, predicted.effects, _counts(live, backup), report, predicted.jobs)
+    return Plan(archive_facts, live_facts, predicted.effects, _record_counts(live, backup), report, predicted.jobs)
 
 
-def _counts(live: Snapshot, backup: Snapshot) -> tuple[tuple[str, int, int], ...]:
+def _record_counts(live: Snapshot, backup: Snapshot) -> tuple[tuple[str, int, int], ...]:
     live_counts, backup_counts = (
         dict(zip(side.tables.index, map(int, side.tables["Count"]), strict=True)) for side in (live, backup)
     )

@@ -56,7 +56,7 @@ class Relocator:
         """If the servers' release is unknown, the clients show a limit, because servers are upgraded before them."""
         return self._server_release or max(map(_release, self._present.values()))
 
-    def _replaces(self, group: JobGroup) -> bool:
+    def _replaces_lost_allocs(self, group: JobGroup) -> bool:
         if group.PreventRescheduleOnLost and self._lowest_server_release < _IGNORES_OLD_SPELLINGS:
             return False
         return group.replaces
@@ -104,18 +104,18 @@ class Relocator:
                 continue
             if job.is_parent:
                 if self._are_all_absent and job.is_periodic_active:
-                    yield self._placed(job, group, "on schedule")
+                    yield self._predict_placement(job, group, "on schedule")
             elif job.is_system and job.is_batch:
                 yield from self._repeated_sysbatch(job, group, allocs)
             elif job.is_system:
                 yield from self._on_each_node(job, group, bool(stranded))
-            elif stranded and not self._replaces(group):
+            elif stranded and not self._replaces_lost_allocs(group):
                 yield self._not_replaced(job, group, stranded)
             elif any(map(self._has_timeout, stranded)):
                 doubt = "with a disconnect timeout, its reschedule block decides"
-                yield from (_doubted(each, doubt) for each in self._replacements(job, group, stranded))
+                yield from (_with_doubt(each, doubt) for each in self._predict_replacements(job, group, stranded))
             elif stranded:
-                yield from self._replacements(job, group, stranded)
+                yield from self._predict_replacements(job, group, stranded)
             elif _waits_for_node(job, group, allocs):
                 yield from self._on_added_nodes(job, group)
             elif job.is_batch:
@@ -128,7 +128,7 @@ class Relocator:
             doubt = _NEIGHBOR_HAS_TIMEOUT
         elif any(alloc.ClientStatus == "pending" for alloc in stranded):
             doubt = "an allocation is pending in the backup"
-        for replacement in self._replacements(job, group, stranded) if doubt else ():
+        for replacement in self._predict_replacements(job, group, stranded) if doubt else ():
             if replacement.nodes:
                 return replace(replacement, kind="not replaced", doubt=doubt)
         return Relocation("not replaced", group.Name)
@@ -137,28 +137,28 @@ class Relocator:
         if self._lowest_server_release >= _BATCH_STAYS_FINISHED:
             return
         if any(alloc.NodeID in self._disconnecting and not self._has_timeout(alloc) for alloc in allocs):
-            relocation = self._placed(job, group, "runs again")
+            relocation = self._predict_placement(job, group, "runs again")
             if relocation.nodes:
-                yield _doubted(relocation, _NEIGHBOR_HAS_TIMEOUT)
+                yield _with_doubt(relocation, _NEIGHBOR_HAS_TIMEOUT)
 
     def _repeated_sysbatch(self, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> Iterator[Relocation]:
         ran_on = {alloc.NodeID for alloc in allocs}
         if self._lowest_server_release < _SYSBATCH_STAYS_FINISHED and ran_on & self._absent:
-            relocation = self._placed(job, group, "runs again", taken=ran_on)
+            relocation = self._predict_placement(job, group, "runs again", taken=ran_on)
             if relocation.nodes:
-                yield _doubted(relocation, "servers before Nomad 1.8.4 repeat sysbatch jobs")
+                yield _with_doubt(relocation, "servers before Nomad 1.8.4 repeat sysbatch jobs")
 
-    def _replacements(self, job: Job, group: JobGroup, stranded: Sequence[Alloc]) -> Iterator[Relocation]:
+    def _predict_replacements(self, job: Job, group: JobGroup, stranded: Sequence[Alloc]) -> Iterator[Relocation]:
         kind: RelocationKind = "runs again" if job.is_batch else "placed"
         if has_own_host_volumes(group):
             names = sorted(alloc.Name for alloc in stranded)
             singles = [single_allocation(group, name[name.rfind("[") :]) for name in names]
-            yield from dict.fromkeys(self._placed(job, single, kind) for single in singles)
+            yield from dict.fromkeys(self._predict_placement(job, single, kind) for single in singles)
         else:
-            taken = {alloc.NodeID for alloc in self._staying(job, _kept_apart(job, group))}
-            yield self._placed(job, group, kind, taken)
+            taken = {alloc.NodeID for alloc in self._staying_allocs(job, _kept_apart(job, group))}
+            yield self._predict_placement(job, group, kind, taken)
 
-    def _staying(self, job: Job, groups: Iterable[JobGroup]) -> list[Alloc]:
+    def _staying_allocs(self, job: Job, groups: Iterable[JobGroup]) -> list[Alloc]:
         """Return the live allocations of some groups, except those on absent nodes."""
         names = {group.Name for group in groups}
         live = (alloc for alloc in self._restored.allocs_of.get(job.key, ()) if alloc.is_live)
@@ -174,24 +174,26 @@ class Relocator:
         if not rivals:
             return False
         groups = [group, *rivals]
-        to_place = sum(each.Count for each in groups) - len(self._staying(job, groups))
+        to_place = sum(each.Count for each in groups) - len(self._staying_allocs(job, groups))
         return to_place > len(nodes)
 
     def _on_each_node(self, job: Job, group: JobGroup, is_stranded: bool) -> Iterator[Relocation]:
         if is_stranded and not self._check.fitting_nodes(job, group):
-            yield self._placed(job, group, "no client")
+            yield self._predict_placement(job, group, "no client")
         yield from self._on_added_nodes(job, group)
 
     def _on_added_nodes(self, job: Job, group: JobGroup) -> Iterator[Relocation]:
         if nodes := [node for node in self._check.fitting_nodes(job, group) if node.ID in self._added]:
-            yield self._relocation(job, group, "at once", nodes)
+            yield self._make_relocation(job, group, "at once", nodes)
 
-    def _placed(self, job: Job, group: JobGroup, kind: RelocationKind, taken: Collection[str] = ()) -> Relocation:
+    def _predict_placement(
+        self, job: Job, group: JobGroup, kind: RelocationKind, taken: Collection[str] = ()
+    ) -> Relocation:
         job, group = self._check.version_to_start(job, group)
         nodes = [node for node in self._check.fitting_nodes(job, group) if node.ID not in taken]
-        return self._relocation(job, group, kind if nodes else "no client", nodes)
+        return self._make_relocation(job, group, kind if nodes else "no client", nodes)
 
-    def _relocation(self, job: Job, group: JobGroup, kind: RelocationKind, nodes: Sequence[Node]) -> Relocation:
+    def _make_relocation(self, job: Job, group: JobGroup, kind: RelocationKind, nodes: Sequence[Node]) -> Relocation:
         names = sorted(node.Name for node in nodes)
         needs = tuple(obstacle.need for obstacle in self._check.obstacles(job, group, group.Count))
         if not nodes and not needs:  # Some nodes fit, but other groups of the job have them.
@@ -199,13 +201,13 @@ class Relocator:
         leaves_data = kind in ("placed", "runs again") and _has_local_data(group)
         relocation = Relocation(kind, group.Name, tuple(names[:MAX_NODES]), len(names), needs, leaves_data)
         if self._competes_for_hosts(job, group, nodes):
-            relocation = _doubted(relocation, f"its groups together need {_MORE_HOSTS}")
+            relocation = _with_doubt(relocation, f"its groups together need {_MORE_HOSTS}")
         if all(node.ID in self._maybe_ineligible for node in nodes):
-            relocation = _doubted(relocation, "a new client with default_ineligible becomes ineligible again")
+            relocation = _with_doubt(relocation, "a new client with default_ineligible becomes ineligible again")
         return relocation
 
 
-def _doubted(relocation: Relocation, doubt: str) -> Relocation:
+def _with_doubt(relocation: Relocation, doubt: str) -> Relocation:
     """Add a reason why Nomad may decide otherwise. That no client fits stays certain."""
     if not relocation.nodes:
         return relocation

@@ -66,7 +66,7 @@ def compare_regions(client: Client, followers: Iterable[str]) -> Iterator[Findin
     for region in followers:
         place = f"region {region}"
         try:
-            differing = [name for name, path in _LISTS.items() if _differs(client, path, region)]
+            differing = [name for name, path in _LISTS.items() if _differs_from_region(client, path, region)]
         except ClusterError as error:
             reason = error.message.rstrip(".")
             yield CHECKS[REGION_UNREAD].finding(place, f"Its ACLs were not compared ({reason}).")
@@ -75,11 +75,11 @@ def compare_regions(client: Client, followers: Iterable[str]) -> Iterator[Findin
             yield CHECKS[REGION_DIFFERS].finding(place, f"These differ from the restored ones: {', '.join(differing)}.")
 
 
-def _differs(client: Client, path: str, region: str) -> bool:
-    return _versions(client, path, client.region) != _versions(client, path, region)
+def _differs_from_region(client: Client, path: str, region: str) -> bool:
+    return _fetch_global_stubs(client, path, client.region) != _fetch_global_stubs(client, path, region)
 
 
-def _versions(client: Client, path: str, region: str | None) -> set[ReplicatedStub]:
+def _fetch_global_stubs(client: Client, path: str, region: str | None) -> set[ReplicatedStub]:
     try:
         stubs = find_as(client, path, list[ReplicatedStub], region=region)  # Older releases lack some lists.
     except ServerError:  # After a restart in the other region, the first request fails on the old connection.

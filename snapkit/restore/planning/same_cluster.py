@@ -20,8 +20,8 @@ from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_i
 
 def require_cluster_of_plan(client: Client, plan: Plan) -> None:
     """Raise PlanChangedError if the client leads to another cluster than the plan."""
-    if _other_cluster(client, plan, _planned(plan, ""), may_be_restored=False):
-        message = f"The plan is for another cluster: {_described(plan)}. Nothing was sent."
+    if _other_cluster(client, plan, _planned_cluster(plan, ""), may_be_restored=False):
+        message = f"The plan is for another cluster: {_describe_plan_target(plan)}. Nothing was sent."
         raise PlanChangedError(message, "", f"Check {remedy('address')} and NOMAD_REGION. {remedy('new_plan')}")
 
 
@@ -33,12 +33,12 @@ def require_cluster_of_journal(
     `plan` is the journal's plan, and `safety` the path of its safety snapshot, if any. With `must_know`, it is
     also an error if the servers can't be identified.
     """
-    live = _other_cluster(client, plan, _planned(plan, safety), may_be_restored=True, must_know=must_know)
+    live = _other_cluster(client, plan, _planned_cluster(plan, safety), may_be_restored=True, must_know=must_know)
     if live is None:
         return
-    found = _named(live.cluster_id, live.region)
+    found = _cluster_label(live.cluster_id, live.region)
     message = (
-        f"The journal belongs to other servers: those of {_described(plan)}. "
+        f"The journal belongs to other servers: those of {_describe_plan_target(plan)}. "
         f"{client.address} now leads to {found}, which has none of them. Nothing was sent."
     )
     advice = f"Check {remedy('address')}, NOMAD_REGION and the journal."
@@ -47,16 +47,16 @@ def require_cluster_of_journal(
     raise RestoreError(message, str(journal), advice)
 
 
-def _described(plan: Plan) -> str:
-    return f"{_named(plan.live['cluster_id'], plan.live.get('region'))} at {plan.live['address']}"
+def _describe_plan_target(plan: Plan) -> str:
+    return f"{_cluster_label(plan.live['cluster_id'], plan.live.get('region'))} at {plan.live['address']}"
 
 
-def _named(cluster_id: str | None, region: str | None) -> str:
+def _cluster_label(cluster_id: str | None, region: str | None) -> str:
     name = f"cluster {cluster_id[:CONFIRMATION_LENGTH]}" if cluster_id else "a cluster"
     return f"{name} (region {region})" if region else name
 
 
-def _planned(plan: Plan, safety: str) -> ClusterIdentity:
+def _planned_cluster(plan: Plan, safety: str) -> ClusterIdentity:
     """Return the cluster of a plan. If the plan lacks the server IDs, the safety snapshot has them."""
     servers = frozenset(plan.live.get("server_ids") or ())
     if not servers and safety:
@@ -83,7 +83,9 @@ def _other_cluster(
         if must_know and not live.servers:
             if isinstance(error, PermissionDeniedError):
                 raise
-            doubt = f"It is unknown whether these are the servers of {_described(plan)}, so nothing was sent."
+            doubt = (
+                f"It is unknown whether these are the servers of {_describe_plan_target(plan)}, so nothing was sent."
+            )
             raise RestoreError(f"{doubt} {as_sentence(error.message)}", error.place, error.advice) from error
     if may_be_restored and live.cluster_id == plan.archive["cluster_id"]:
         planned = replace(planned, cluster_id=live.cluster_id)

@@ -29,11 +29,11 @@ def token_findings(inputs: PreflightInputs) -> Iterator[Finding]:
         message = "The server did not return the token's secret, so it is unknown whether the backup has this token."
         yield CHECKS["preflight.untold"].finding("the token", message)
     elif token != Token() and inputs.backup is not None:
-        yield from _expiry("Your token", token, inputs.now)
+        yield from _check_token_expiry("Your token", token, inputs.now)
         yield from _token_after(inputs, inputs.backup)
 
 
-def _expiry(subject: str, token: Token, now: datetime, advice: str = "") -> Iterator[Finding]:
+def _check_token_expiry(subject: str, token: Token, now: datetime, advice: str = "") -> Iterator[Finding]:
     left = timedelta(seconds=token.expires_at / SECOND - now.timestamp())
     if not timedelta(0) < left < EXPIRES_SOON:
         return
@@ -61,7 +61,7 @@ def _token_after(inputs: PreflightInputs, backup: Snapshot) -> Iterator[Finding]
     elif successor is not None:
         subject = f"Token {successor.AccessorID} from the backup"
         yield stays.finding("the token", f"Your token is not in the backup. {subject} will be used.")
-        yield from _expiry(subject, successor, inputs.now, lost.advice)
+        yield from _check_token_expiry(subject, successor, inputs.now, lost.advice)
     elif not accessor or not is_in_state:  # such as the token of a cluster without ACLs
         yield stays.finding("the token", "Your token is not part of the state, so the restore does not change it.")
     else:

@@ -41,10 +41,10 @@ def laid_out(lines: Iterable[Line], width: int) -> Iterator[str]:
         if not width or kind == "command":
             yield line
         else:
-            yield from _wrapped(line, width, indent=5 if kind == "item" else 2)
+            yield from _wrap_line(line, width, indent=5 if kind == "item" else 2)
 
 
-def _wrapped(line: str, width: int, indent: int) -> Iterator[str]:
+def _wrap_line(line: str, width: int, indent: int) -> Iterator[str]:
     """Break a line between words, but not in backticks: what they quote gets copied."""
     joined = re.sub("`[^`]*`", lambda quoted: quoted[0].replace(" ", "\0"), line)
     parts = textwrap.wrap(joined, width, subsequent_indent=" " * indent, break_long_words=False, break_on_hyphens=False)

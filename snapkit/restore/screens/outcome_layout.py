@@ -78,13 +78,13 @@ class OutcomeScreen:
         used = len("  ") + names_width + max(len(row.state) for row in table) + 2 * GAP
         rows: list[Sequence[str]] = []
         for row in table:
-            waits_for = _cell(row.waits_for, max(width - used, MIN_CELL_WIDTH))
-            rows += zip_longest(_cell(row.names, names_width), [row.state], waits_for, fillvalue="")
+            waits_for = _wrap_cell(row.waits_for, max(width - used, MIN_CELL_WIDTH))
+            rows += zip_longest(_wrap_cell(row.names, names_width), [row.state], waits_for, fillvalue="")
         for line in aligned(rows, gap=GAP):
             yield f"  {line}".rstrip()
 
 
-def _cell(text: str, width: int) -> list[str]:
+def _wrap_cell(text: str, width: int) -> list[str]:
     return textwrap.wrap(plain_line(text), width, break_long_words=False, break_on_hyphens=False)
 
 

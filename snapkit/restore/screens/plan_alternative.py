@@ -33,7 +33,7 @@ def alternative_lines(plan: PlanContent, backup: Sequence[str], *, is_large: boo
         is_recoverable = effect.table in _RECOVERED_UNCHANGED and effect.happens != "goes away"
         is_child = effect.table == "jobs" and RUN.search(effect.key[-1])  # Nomad refuses to register one
         if is_recoverable and not is_child and (effect.table, effect.key) not in runs_again:
-            objects.append(_name(effect))
+            objects.append(_object_selector(effect))
     if not objects:
         return
     if backup and len(objects) == len(effects) <= MAX_LISTED:
@@ -50,7 +50,7 @@ def has_sticky_disks(plan: PlanContent) -> bool:
     return any(finding.check == DATA_LOST for finding in plan.report.finding_list)  # Earlier versions planned no jobs.
 
 
-def _name(effect: Effect) -> str:
+def _object_selector(effect: Effect) -> str:
     return key_text((effect.table, *effect.key))
 
 

@@ -61,10 +61,10 @@ def _without_missing_nodes(jobs: Sequence[JobEffect]) -> Iterator[str]:
 
 
 def consequences(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> str:
-    return " ".join([*_stops(jobs), *_starts(jobs), *_losses(jobs, effects)]) or _NO_STOP
+    return " ".join([*_describe_stops(jobs), *_starts(jobs), *_describe_losses(jobs, effects)]) or _NO_STOP
 
 
-def _stops(jobs: Sequence[JobEffect]) -> Iterator[str]:
+def _describe_stops(jobs: Sequence[JobEffect]) -> Iterator[str]:
     """Count the jobs whose tasks stop. A job that is purged counts only among the losses."""
     disconnected = sum(bool(job.disconnected) for job in jobs)
     if not disconnected and not any(job.stopping for job in jobs):
@@ -91,7 +91,7 @@ def _starts(jobs: Sequence[JobEffect]) -> Iterator[str]:
     yield from count_sentence(states["down"], "more job" if states["running"] else "inactive job", "may start again")
 
 
-def _losses(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> Iterator[str]:
+def _describe_losses(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> Iterator[str]:
     deleted = Counter(effect.table for effect in effects if effect.happens == "goes away")
     yield from count_sentence(deleted["jobs"], "job", "is PURGED", "are PURGED")
     yield from count_sentence(deleted["variables"], "variable", "is DELETED", "are DELETED")

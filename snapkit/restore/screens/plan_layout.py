@@ -79,7 +79,7 @@ class PlanScreen:
             [f"{mark:1} {plain_line(name)}", *map(plain_line, cells)]
             for mark, name, *cells in (header, *self.table.rows)
         ]
-        for line in aligned(_fitted(rows, width) if width else rows, gap=GAP):
+        for line in aligned(_fit_rows(rows, width) if width else rows, gap=GAP):
             yield line.rstrip()
 
     def _step_lines(self, file: Path | None, all_commands: bool, width: int) -> list[str]:
@@ -92,7 +92,7 @@ class PlanScreen:
         return [*steps, "", *to_paste(self.commands)]
 
 
-def _fitted(rows: Sequence[Sequence[str]], width: int) -> list[Sequence[str]]:
+def _fit_rows(rows: Sequence[Sequence[str]], width: int) -> list[Sequence[str]]:
     """Wrap the last two columns, which have phrases, so that a terminal does not break the rows."""
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     excess = sum(widths) + GAP * (len(widths) - 1) - width

@@ -103,16 +103,16 @@ def job_table(
 ) -> JobTable:
     """Return the table. With `every_job`, no jobs share a row, and those that keep running have one too."""
     names = job_names(jobs)
-    shown = sorted((job for job in jobs if job.is_affected or (every_job and job.running)), key=_urgency)
+    shown = sorted((job for job in jobs if job.is_affected or (every_job and job.running)), key=_urgency_sort_key)
     footnotes = _Footnotes(restart_lost=restart_lost, has_new_servers=has_new_servers)
     if len(shown) > MAX_ROWS and not every_job:
         rows = list(_shared_rows(shown, names, footnotes, raise_index))
         return JobTable(("", "Jobs", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=True)
     rows = []
     for job in shown:
-        effects = footnotes.cell(list(_effects(job, raise_index)))
-        data = footnotes.cell([*_disks([job]), *_other_data(job)])
-        rows.append((_mark(job), names[job.key], _now(job), _after(job), effects, data))
+        effects = footnotes.cell(list(_effect_phrases(job, raise_index)))
+        data = footnotes.cell([*_disk_phrases([job]), *_other_data(job)])
+        rows.append((_mark(job), names[job.key], _state_now_text(job), _state_after_text(job), effects, data))
     return JobTable(("", "Job", "Now", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=False)
 
 
@@ -121,13 +121,13 @@ def _shared_rows(
 ) -> Iterator[tuple[str, ...]]:
     groups = defaultdict(list)
     for job in jobs:
-        effects = tuple(phrase.shared() for phrase in _effects(job, raise_index))
+        effects = tuple(phrase.shared() for phrase in _effect_phrases(job, raise_index))
         data = tuple(dict.fromkeys(phrase.shared() for phrase in _other_data(job)))
         disks = bool(job.disks), bool(job.possible_disks)
         groups[_mark(job), _shared_after(job), effects, data, disks].append(job)
     for (mark, after, effects, data, _), group in groups.items():
         label = listed([names[job.key] for job in group], 1)
-        yield mark, label, after, footnotes.cell(effects), footnotes.cell([*_disks(group), *data])
+        yield mark, label, after, footnotes.cell(effects), footnotes.cell([*_disk_phrases(group), *data])
 
 
 def _risks_data(job: JobEffect) -> bool:
@@ -159,7 +159,7 @@ def _is_purged_unfinished(job: JobEffect) -> bool:
     return is_purged(job) and job.now != "finished"
 
 
-def _urgency(job: JobEffect) -> tuple[object, ...]:
+def _urgency_sort_key(job: JobEffect) -> tuple[object, ...]:
     reasons = (
         job.disks,
         _is_purged_unfinished(job),
@@ -174,17 +174,17 @@ def _urgency(job: JobEffect) -> tuple[object, ...]:
     return [not reason for reason in reasons], stops, comes_back, job.key
 
 
-def _now(job: JobEffect) -> str:
+def _state_now_text(job: JobEffect) -> str:
     if job.is_down:
         return "down"
     if job.now == "running":
-        return _allocations(job.running, job)
+        return _format_allocations(job.running, job)
     return {"unknown": "?", "absent": "purged"}.get(job.now, job.now)
 
 
-def _after(job: JobEffect) -> str:
+def _state_after_text(job: JobEffect) -> str:
     if job.after == "running":
-        return _allocations(job.restored, job)
+        return _format_allocations(job.restored, job)
     if is_purged(job):
         return "PURGED"
     return "purged" if job.after == "absent" else job.after
@@ -192,11 +192,11 @@ def _after(job: JobEffect) -> str:
 
 def _shared_after(job: JobEffect) -> str:
     if job.after != "running":
-        return _after(job)
+        return _state_after_text(job)
     return "reverted" if job.definition == "changes" else "restored"
 
 
-def _allocations(allocations: Allocations, job: JobEffect) -> str:
+def _format_allocations(allocations: Allocations, job: JobEffect) -> str:
     """Return `2 x v1`, or the node if only that changes."""
     has_moved = job.running.versions == job.restored.versions and job.running.nodes != job.restored.nodes
     if has_moved and not job.is_down and len(job.running.nodes) == len(job.restored.nodes) == 1:
@@ -205,7 +205,7 @@ def _allocations(allocations: Allocations, job: JobEffect) -> str:
     return f"{allocations.count:,} x {versions}"
 
 
-def _effects(job: JobEffect, raise_index: bool) -> Iterator[_Phrase]:
+def _effect_phrases(job: JobEffect, raise_index: bool) -> Iterator[_Phrase]:
     """Yield what happens to the tasks of a job. Each phrase can be read without the others."""
     if job.starts_again and job.after == "down":
         yield _Phrase("MAY START AGAIN", footnote=_UNPLACED_NOTE)
@@ -324,7 +324,7 @@ def _downtime_on_new_servers(job: JobEffect, raise_index: bool) -> Iterator[_Phr
         yield _Phrase("may stay down", footnote=_CSI_NOTE)
 
 
-def _disks(jobs: Sequence[JobEffect]) -> Iterator[_Phrase]:
+def _disk_phrases(jobs: Sequence[JobEffect]) -> Iterator[_Phrase]:
     if deleted := sum(len(job.unsaved_disks) for job in jobs):
         text = f"DELETED: {_sticky_disks(deleted)}"
         if len(jobs) == 1:

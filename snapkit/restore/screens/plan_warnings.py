@@ -135,7 +135,7 @@ def object_lines(effects: Iterable[Effect], jobs: Sequence[JobEffect], expected:
             lines.warnings.extend(_object_warning(check, changes))
         else:
             most = 1 if len(changes) > MAX_LISTED else MAX_LISTED
-            lines.others.append(Line(f"{table}: {_changes(changes, most)}", "item"))
+            lines.others.append(Line(f"{table}: {_summarize_effects(changes, most)}", "item"))
     return lines
 
 
@@ -149,7 +149,7 @@ def _object_warning(check: Check, changes: Sequence[Effect]) -> Iterator[Line]:
     if changes[0].table == "nodes":
         yield from _node_warning(changes)
         return
-    yield Line(f"{changes[0].table}: {_changes(changes, MAX_LISTED)}.", "warning")
+    yield Line(f"{changes[0].table}: {_summarize_effects(changes, MAX_LISTED)}.", "warning")
     if check.id == "preflight.volumes":
         for happens in dict.fromkeys(change.happens for change in changes):
             yield Line(VOLUME_MESSAGES[happens], "detail")
@@ -160,7 +160,7 @@ def _object_warning(check: Check, changes: Sequence[Effect]) -> Iterator[Line]:
 def _node_warning(changes: Sequence[Effect]) -> Iterator[Line]:
     yield Line(f"The settings of {counted(len(changes), 'node')} are reverted:", "warning")
     for change in changes[:MAX_LISTED]:
-        yield Line(f"{_name(change)} ({change.text})", "item")
+        yield Line(f"{_object_name(change)} ({change.text})", "item")
     if others := changes[MAX_LISTED:]:
         yield Line(f"and {counted(len(others), 'more node')}", "item")
     if any(path.startswith(_SET_BY_CLIENT) for change in changes for path in change.what.split("; ")):
@@ -168,20 +168,20 @@ def _node_warning(changes: Sequence[Effect]) -> Iterator[Line]:
         yield Line(text, "detail")
 
 
-def _changes(effects: Sequence[Effect], most: int) -> str:
+def _summarize_effects(effects: Sequence[Effect], most: int) -> str:
     """Return `8 DELETED (a, b and 6 more), 1 changed (c)`."""
     parts = []
     for happens in ("goes away", "changes", "comes back"):
         group = [effect for effect in effects if effect.happens == happens]
-        names = [_name(effect) for effect in group]
+        names = [_object_name(effect) for effect in group]
         if any(names):
-            parts.append(f"{len(names):,} {_participle(group[0])} ({listed(names, most)})")
+            parts.append(f"{len(names):,} {_effect_verb(group[0])} ({listed(names, most)})")
         elif names:  # a table with a single record, which has no key
-            parts.append(_participle(group[0]))
+            parts.append(_effect_verb(group[0]))
     return ", ".join(parts)
 
 
-def _participle(effect: Effect) -> str:
+def _effect_verb(effect: Effect) -> str:
     if not _is_loss(effect):
         return PARTICIPLES[effect.happens]
     if effect.happens == "changes":
@@ -189,5 +189,5 @@ def _participle(effect: Effect) -> str:
     return "PURGED" if effect.table == "jobs" else "DELETED"
 
 
-def _name(effect: Effect) -> str:
+def _object_name(effect: Effect) -> str:
     return effect.name or key_text(effect.key)

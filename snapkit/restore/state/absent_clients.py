@@ -36,12 +36,14 @@ def stranded_jobs(
     for job, relocations in by_job.items():
         if current.get(job) != saved.get(job):  # The operator may have adapted it.
             continue
-        results = dict.fromkeys(_result(each.with_labels(rebuilt), is_pending=is_pending) for each in relocations)
+        results = dict.fromkeys(
+            _describe_relocation(each.with_labels(rebuilt), is_pending=is_pending) for each in relocations
+        )
         for result in filter(None, results):
             yield CHECKS["check.job-stranded"].finding(job_place(job), f"Without {absent}, {result}.")
 
 
-def _result(relocation: Relocation, *, is_pending: bool) -> str:
+def _describe_relocation(relocation: Relocation, *, is_pending: bool) -> str:
     """`is_pending`: Nomad has not yet noticed that the clients are gone."""
     needs = " and ".join(relocation.needs)
     if relocation.kind == "no client":

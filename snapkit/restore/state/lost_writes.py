@@ -32,31 +32,33 @@ MAX_NAMES = 12  # in such a finding
 
 def record_of_preview(live: Snapshot, changes: Sequence[Effect]) -> Previewed:
     """Return what the journal keeps of the preview of a rollback."""
-    return Previewed(index=live.meta.index or 0, objects={effect.place: _version(effect) for effect in changes})
+    return Previewed(index=live.meta.index or 0, objects={effect.place: _live_version(effect) for effect in changes})
 
 
 def lost_writes(session: RestoreSession) -> Iterator[Finding]:
     """Report what was written between the plan or the preview and the end of the upload. The saved state has it."""
     before, saved = session.states["before"], session.saved.path
     upload = "rollback" if session.is_rollback else "restore"
-    index, late = _since_preview(session, before) if session.is_rollback else _since_plan(session, before)
+    index, late = (
+        _effects_since_preview(session, before) if session.is_rollback else _effects_since_plan(session, before)
+    )
     by_table = defaultdict(list)
     for effect in late:
         by_table[effect.table].append(effect)
     if runs := _unfinished_runs(before, index):  # `effects()` ignores runs, and there can be thousands.
-        message = f"The {upload} purged {len(runs):,} that had not finished: {_telling_names(runs)}."
+        message = f"The {upload} purged {len(runs):,} that had not finished: {_list_unusual_names_first(runs)}."
         advice = f"Dispatch them again. The file {saved} contains them"
         yield CHECKS[LOST_WRITE].finding("newly dispatched jobs", message, advice)
     for table, of_table in by_table.items():
         if len(of_table) > MAX_SINGLE:
-            names = _telling_names([effect.name or key_text(effect.key) for effect in of_table])
+            names = _list_unusual_names_first([effect.name or key_text(effect.key) for effect in of_table])
             message = f"The {upload} also reverted late writes to {len(of_table):,} objects: {names}."
             command = shell_line(["snapkit", "diff", as_argument(session.target.name), saved, "--table", table])
             advice = f"The file {saved} contains them. To list all that only this file has: `{command}`"
             yield replace(CHECKS[LOST_WRITE].finding(f"table {table}", message, advice), command=command)
     # The tables take turns, so that the tokens of many logins don't push a repaired variable out of the list.
     in_turns = [effect for turn in zip_longest(*by_table.values()) for effect in turn if effect is not None]
-    findings = (_lost_write(effect, upload, saved) for effect in in_turns)
+    findings = (_lost_write_finding(effect, upload, saved) for effect in in_turns)
     yield from limit_findings(findings, f"{saved} contains all of them.")
 
 
@@ -68,7 +70,7 @@ def with_short_losses(findings: Sequence[Finding]) -> list[Finding]:
     return [finding for finding in findings if finding not in covered]
 
 
-def _since_plan(session: RestoreSession, before: Snapshot) -> tuple[int | None, list[Effect]]:
+def _effects_since_plan(session: RestoreSession, before: Snapshot) -> tuple[int | None, list[Effect]]:
     """Return the Raft index of the plan, and the effects that it lacks."""
     plan = session.run.plan
     index = int(plan.live["index"] or 0)
@@ -79,17 +81,17 @@ def _since_plan(session: RestoreSession, before: Snapshot) -> tuple[int | None, 
     return index, [effect for effect in unplanned if (effect.table, effect.key) not in stopped]
 
 
-def _since_preview(session: RestoreSession, before: Snapshot) -> tuple[int | None, list[Effect]]:
+def _effects_since_preview(session: RestoreSession, before: Snapshot) -> tuple[int | None, list[Effect]]:
     """Return the same for the preview of a rollback. A script has seen none, and earlier releases recorded none."""
     begun = session.run.journal.last(JournalStep.ROLLBACK, "begun")
     shown = begun.details.get("previewed") if begun is not None else None
     if shown is None or shown["index"] == before.meta.index:
         return None, []
     changes = effects(before, session.sent)
-    return shown["index"], [effect for effect in changes if shown["objects"].get(effect.place) != _version(effect)]
+    return shown["index"], [effect for effect in changes if shown["objects"].get(effect.place) != _live_version(effect)]
 
 
-def _version(effect: Effect) -> int | str:
+def _live_version(effect: Effect) -> int | str:
     """Return what a write to the live object changes. Nodes and volumes have no index for the writes of users."""
     return effect.live or effect.what
 
@@ -103,14 +105,14 @@ def _unfinished_runs(live: Snapshot, index: int | None) -> list[str]:
     return [key_text(job.key) for job in newer if job is not None and job.Dispatched and job.Status != "dead"]
 
 
-def _telling_names(names: Sequence[str]) -> str:
+def _list_unusual_names_first(names: Sequence[str]) -> str:
     """List some names, the unusual ones first: `hotfix` must not be hidden among hundreds like `ci-4711`."""
     shapes = {name: re.sub(r"[\da-f]{4,}|\d+", "0", name) for name in names}
     counts = Counter(shapes[name] for name in names)
     return listed(sorted(shapes, key=lambda name: (counts[shapes[name]], name)), MAX_NAMES)
 
 
-def _lost_write(effect: Effect, upload: str, saved: str) -> Finding:
+def _lost_write_finding(effect: Effect, upload: str, saved: str) -> Finding:
     """Return the finding for a write that the upload has undone. `saved` is the file that contains it."""
     subject = f"It{effect.label}"
     if effect.happens == "comes back":

@@ -73,24 +73,24 @@ class IdentityRenewer:
 
         def is_waiting() -> bool:
             self._update(list(self._names))
-            return bool(self._nodes("pending", "failed")) or self._awaits_registration()
+            return bool(self._nodes_in_states("pending", "failed")) or self._awaits_registration()
 
         run = self._session.run
         with phase("Waiting for the clients to renew their identities"):
             poll(is_waiting, 0 if self._session.dialog.only_looks else run.timeout, pause=1)
-        if renewed := self._nodes("renewed"):
+        if renewed := self._nodes_in_states("renewed"):
             run.journal.write(JournalStep.IDENTITIES_RENEWED, "done", nodes=renewed)
         return {node: renewal for node, renewal in self._renewals.items() if renewal.state != "renewed"}
 
-    def _nodes(self, *states: str) -> list[str]:
+    def _nodes_in_states(self, *states: str) -> list[str]:
         return [node for node, renewal in self._renewals.items() if renewal.state in states]
 
     def _awaits_registration(self) -> bool:
-        return self._is_first and bool(self._nodes("unlisted"))
+        return self._is_first and bool(self._nodes_in_states("unlisted"))
 
     def _update(self, nodes: list[str]) -> None:
         session = self._session
-        renewed = set(self._nodes("renewed"))
+        renewed = set(self._nodes_in_states("renewed"))
         nodes = [node for node in nodes if node not in renewed]
         if not nodes:
             return

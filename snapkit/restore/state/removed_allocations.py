@@ -56,12 +56,12 @@ class RemovedAllocations:
 
     def _deadlines_of(self, dead: Allocation) -> Mapping[str, float]:
         if self._before is None:
-            return self._estimated(dead, self._possible_nodes)
+            return self._estimate_deadlines(dead, self._possible_nodes)
         if dead.job in self._recorded:
             return self._recorded[dead.job]
         # If the replaced state listed it as running too, that state may come from a restore a moment ago.
         if dead.id in self._listed_before:
-            return self._estimated(dead, self._woken)
+            return self._estimate_deadlines(dead, self._woken)
         if self._session.is_rollback:
             return self._removed_by_restore.get(dead.job, {})
         return {}
@@ -72,11 +72,11 @@ class RemovedAllocations:
 
     @cached_property
     def _listed_before(self) -> dict[str, Alloc]:
-        return {} if self._before is None else _not_ended(self._before)
+        return {} if self._before is None else _live_allocations(self._before)
 
     @cached_property
     def _listed_now(self) -> dict[str, Alloc]:
-        return _not_ended(self._session.sent)
+        return _live_allocations(self._session.sent)
 
     @cached_property
     def _woken(self) -> dict[str, float]:
@@ -88,7 +88,7 @@ class RemovedAllocations:
         removed = [alloc for alloc in self._listed_before.values() if (alloc.ID,) not in kept]
         # No probe wakes an ineligible node, so only the script can show that its task has ended.
         awaited = [alloc for alloc in removed if alloc.NodeID in self._woken or not self._is_put_back(alloc)]
-        return _deadlines(awaited, self._woken)
+        return _stop_deadlines(awaited, self._woken)
 
     def _is_put_back(self, removed: Alloc) -> bool:
         """Whether the script has copied the disk of an allocation, which it does only after the tasks have exited."""
@@ -117,11 +117,11 @@ class RemovedAllocations:
                 is_advised = self._session.has_new_servers
             is_restarted = is_advised and not entry.details.get("ignoring")
             for node in entry.details.get("not_probed", ()):
-                since = _monotonic(entry) if is_restarted else math.inf
+                since = _to_monotonic_time(entry) if is_restarted else math.inf
                 unprobed[node] = min(since, unprobed.get(node, math.inf))
         return unprobed | self._woken
 
-    def _estimated(self, dead: Allocation, nodes: Mapping[str, float]) -> dict[str, float]:
+    def _estimate_deadlines(self, dead: Allocation, nodes: Mapping[str, float]) -> dict[str, float]:
         if not nodes:
             return {}
         own = max(self._ended_since.get(dead.id, 0), UNKNOWN_VERSION)
@@ -154,7 +154,7 @@ def wait_for_sticky_tasks(session: RestoreSession) -> None:
     client = run.find_client()
     with suppress(ClusterError):  # After an interrupted restore, the cluster may not respond.
         listed = {stub.ID for stub in list_allocations(client)}
-        removed = [alloc for alloc in _not_ended(session.sent).values() if alloc.ID in sources - listed]
+        removed = [alloc for alloc in _live_allocations(session.sent).values() if alloc.ID in sources - listed]
         by_job = _deadlines_of_restore(session, listed)
         tasks = NewerTasks(client, lambda dead: by_job.get(dead.job, {}), run.timeout, session.dialog.waits)
         tasks.wait([Allocation(alloc.ID, alloc.job_key, alloc.job.Type, "lost", alloc.NodeID) for alloc in removed])
@@ -163,11 +163,13 @@ def wait_for_sticky_tasks(session: RestoreSession) -> None:
 def _deadlines_of_restore(rollback: RestoreSession, kept: Container[str]) -> dict[JobKey, dict[str, float]]:
     """Return the deadlines for the allocations that the restore has removed. `kept` has the IDs of the others."""
     woken = _first_accepted(newest_restore(rollback.run.journal.entries))
-    removed = [alloc for alloc in _not_ended(rollback.sent).values() if alloc.ID not in kept and alloc.NodeID in woken]
-    return _deadlines(removed, woken)
+    removed = [
+        alloc for alloc in _live_allocations(rollback.sent).values() if alloc.ID not in kept and alloc.NodeID in woken
+    ]
+    return _stop_deadlines(removed, woken)
 
 
-def _not_ended(snapshot: Snapshot) -> dict[str, Alloc]:
+def _live_allocations(snapshot: Snapshot) -> dict[str, Alloc]:
     allocs = read(snapshot, "allocs", Alloc)
     return {alloc.ID: alloc for alloc in allocs if not alloc.is_client_terminal}
 
@@ -176,7 +178,7 @@ def _stop_time(alloc: Alloc) -> float:
     return stop_time(alloc.job, alloc.TaskGroup)
 
 
-def _deadlines(removed: Iterable[Alloc], woken: Mapping[str, float]) -> dict[JobKey, dict[str, float]]:
+def _stop_deadlines(removed: Iterable[Alloc], woken: Mapping[str, float]) -> dict[JobKey, dict[str, float]]:
     """Return by when each job should have stopped on each node, if it is the last in that client's queue."""
     by_node = defaultdict(list)
     for alloc in removed:
@@ -197,10 +199,10 @@ def _first_accepted(entries: Iterable[JournalEntry]) -> dict[str, float]:
     times: dict[str, float] = {}
     for entry in entries:
         for node in entry.details.get("obeying", ()):
-            times.setdefault(node, _monotonic(entry))
+            times.setdefault(node, _to_monotonic_time(entry))
     return times
 
 
-def _monotonic(entry: JournalEntry) -> float:
+def _to_monotonic_time(entry: JournalEntry) -> float:
     age = datetime.now(UTC) - datetime.fromisoformat(entry.time)
     return time.monotonic() - max(age.total_seconds(), 0)  # The journal may be from a machine whose clock is ahead.

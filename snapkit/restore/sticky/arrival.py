@@ -52,11 +52,11 @@ def read_arrivals(
         job = target.job_key
         # A system job has the same name on each node.
         current = [each for each in by_replica[job, target.Name] if not is_system(each) or each.node == target.NodeID]
-        arrivals.append(Arrival(disk, job, *_progress(client, disk, current)))
+        arrivals.append(Arrival(disk, job, *_replica_progress(client, disk, current)))
     return arrivals
 
 
-def _progress(client: Client, disk: SavedDisk, current: Sequence[Allocation]) -> tuple[Progress, str]:
+def _replica_progress(client: Client, disk: SavedDisk, current: Sequence[Allocation]) -> tuple[Progress, str]:
     """Judge the allocations of a replica. There are two during a canary deployment, and one with the data is enough."""
     nodes: dict[Progress, str] = {}
     for allocation in current:
@@ -91,20 +91,22 @@ def arrival_findings(arrivals: Sequence[Arrival], record: DiskRecord, held: Coll
             problem = f"{disk.name} has started on {arrival.node} WITHOUT its saved data."
             advice = f"Stop its writers, and follow {RUNS_WITHOUT_DATA}. To accept its current disk, {by_name}"
             if disk.source in record.waived:
-                yield _finding(arrival, problem, "", "warning")
+                yield _arrival_finding(arrival, problem, "", "warning")
             else:
-                yield _finding(arrival, problem, advice, "error")
+                yield _arrival_finding(arrival, problem, advice, "error")
         elif arrival.progress == "waiting" and disk.target in held:
             problem = f"{disk.name} was not restarted, because its saved data was not found on {arrival.node}."
             advice = f"Put the data back, even if you did before. To start the job without it, {by_name}"
-            yield _finding(arrival, problem, advice, "error")
+            yield _arrival_finding(arrival, problem, advice, "error")
         elif arrival.progress == "stranded" and disk.source not in record.waived:
             problem = f"{disk.name} stays down, because its allocation has completed: a new one gets an EMPTY disk."
             advice = f"To start it with an empty disk, {by_name}. Then load its data as in {RUNS_WITHOUT_DATA}"
-            yield _finding(arrival, problem, advice, "error")
+            yield _arrival_finding(arrival, problem, advice, "error")
         elif arrival.progress == "unknown":
             problem = f"{disk.name} does not run, or its client does not show whether it has its saved data."
-            yield _finding(arrival, problem, f"Keep the copy. When the job runs, {remedy('check_again')}", "warning")
+            yield _arrival_finding(
+                arrival, problem, f"Keep the copy. When the job runs, {remedy('check_again')}", "warning"
+            )
 
     with_target = {arrival.disk for arrival in arrivals}
     for disk in record.disks:
@@ -113,7 +115,7 @@ def arrival_findings(arrivals: Sequence[Arrival], record: DiskRecord, held: Coll
             yield CHECKS[JOB_DATA].finding(f"replica {key_text(disk.replica)}", message)
 
 
-def _finding(arrival: Arrival, problem: str, advice: str, severity: Severity) -> Finding:
+def _arrival_finding(arrival: Arrival, problem: str, advice: str, severity: Severity) -> Finding:
     message = f"{problem} The saved copy is {arrival.disk.location}."
     finding = CHECKS[JOB_DATA].finding(f"job {key_text(arrival.job)}", message, advice, severity)
     return replace(finding, job=arrival.job)

@@ -122,10 +122,10 @@ def read_list(path: Path) -> list[SavedDisk]:
 def write_list(path: Path, disks: Iterable[SavedDisk]) -> None:
     with atomic(path, overwrite=True) as file:
         for disk in disks:
-            line = "\t".join(map(_escaped, disk))
+            line = "\t".join(map(_escape_field, disk))
             file.write(f"{line}\n".encode(errors="replace"))
 
 
-def _escaped(field: str) -> str:
+def _escape_field(field: str) -> str:
     """Keep a name from adding columns or lines."""
     return field.replace("\t", r"\t").replace("\n", r"\n").replace("\r", r"\r")

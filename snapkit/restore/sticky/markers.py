@@ -62,9 +62,9 @@ def _save_states(client: Client, allocations: Sequence[str], pending: Collection
 
 
 def _save_state(client: Client, allocation: str, *, is_pending: bool) -> SaveState:
-    names = set(_names(client, allocation, "/", can_be_empty=False))
+    names = set(_list_directory(client, allocation, "/", can_be_empty=False))
     has_started = bool(names - {"alloc", SAVED})  # Each task gets a directory.
-    if not has_started or "data" not in _names(client, allocation, "alloc", can_be_empty=False):
+    if not has_started or "data" not in _list_directory(client, allocation, "alloc", can_be_empty=False):
         return "unsaved" if is_pending else "gone"  # A pending one may take the data of its predecessor at any moment.
     return "saved" if SAVED in names else "unsaved"
 
@@ -73,10 +73,12 @@ def has_saved_data(client: Client, allocation: str, disk: SavedDisk) -> bool | N
     """Return whether an allocation has a saved disk, or None if its client does not show that."""
     marker = f".snapkit_{disk.source}_{disk.target}"
     try:
-        tasks = _names(client, allocation, "/")
-        in_data = _names(client, allocation, "alloc/data")
+        tasks = _list_directory(client, allocation, "/")
+        in_data = _list_directory(client, allocation, "alloc/data")
         copied_tasks = [task for task in tasks if f"{marker}.{task}" in in_data]
-        return marker in in_data and all(marker in _names(client, allocation, f"{task}/local") for task in copied_tasks)
+        return marker in in_data and all(
+            marker in _list_directory(client, allocation, f"{task}/local") for task in copied_tasks
+        )
     except ClusterError:
         return None
 
@@ -84,7 +86,7 @@ def has_saved_data(client: Client, allocation: str, disk: SavedDisk) -> bool | N
 def has_disk(client: Client, allocation: str) -> bool | None:
     """Whether an allocation still has its directory `alloc/data`. None if that can't be read."""
     try:
-        return "data" in _names(client, allocation, "alloc", can_be_empty=False)
+        return "data" in _list_directory(client, allocation, "alloc", can_be_empty=False)
     except ClusterError:
         return None
 
@@ -92,12 +94,12 @@ def has_disk(client: Client, allocation: str) -> bool | None:
 def uses_saved_directory(client: Client, allocation: str) -> bool | None:
     """Whether the directory of an allocation is still a link to its `ID.keep`. None if that can't be read."""
     try:
-        return SAVED in _names(client, allocation, "/")
+        return SAVED in _list_directory(client, allocation, "/")
     except ClusterError:
         return None
 
 
-def _names(client: Client, allocation: str, directory: str, *, can_be_empty: bool = True) -> list[str]:
+def _list_directory(client: Client, allocation: str, directory: str, *, can_be_empty: bool = True) -> list[str]:
     """Return the names in a directory. It has none if it does not exist."""
     try:
         names = list_files(with_short_timeout(client), allocation, directory)

@@ -42,13 +42,15 @@ def replaced_disks(session: RestoreSession, workloads: Workloads, *, is_repair: 
         if has_data:
             advice = f"Copy that directory NOW, before Nomad deletes it. Then follow {RUNS_WITHOUT_DATA}"
             is_error = is_repair and alloc.ID not in earlier_errors
-            yield _finding(alloc, node, f"Its data is in {directory}.", advice, "error" if is_error else "warning")
+            yield _replaced_disk_finding(
+                alloc, node, f"Its data is in {directory}.", advice, "error" if is_error else "warning"
+            )
         elif has_data is False:
             advice = "If it needs its data, load the application's own dump"
-            yield _finding(alloc, node, f"The client shows no data in {directory}.", advice)
+            yield _replaced_disk_finding(alloc, node, f"The client shows no data in {directory}.", advice)
         elif is_back or may_be_disabled or not is_given_up:  # Otherwise, the node may serve another cluster.
             advice = "If that directory still exists, copy it before a running client deletes it"
-            yield _finding(alloc, node, f"Its data was in {directory}.", advice)
+            yield _replaced_disk_finding(alloc, node, f"Its data was in {directory}.", advice)
 
 
 def _lost_allocations(session: RestoreSession, workloads: Workloads) -> list[AllocStub]:
@@ -71,7 +73,9 @@ def _earlier_errors(session: RestoreSession) -> str:
     return " ".join(line for line in findings if line.startswith(f"error: {JOB_DATA}"))
 
 
-def _finding(alloc: AllocStub, node: str, about_data: str, advice: str, severity: Severity = "warning") -> Finding:
+def _replaced_disk_finding(
+    alloc: AllocStub, node: str, about_data: str, advice: str, severity: Severity = "warning"
+) -> Finding:
     message = f"Nomad has counted {node} as down, so {alloc.Name} gets an EMPTY disk. {about_data}"
     finding = CHECKS[JOB_DATA].finding(f"job {key_text(alloc.job_key)}", message, advice, severity)
     return replace(finding, job=alloc.job_key)

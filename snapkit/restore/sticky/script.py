@@ -85,7 +85,7 @@ class StickyScript:
     def _file_with(self, text: str) -> Path | None:
         """Return the newest script that contains a text. One with a list beside it comes first."""
         found = []
-        for directory in self._directories():
+        for directory in self._candidate_directories():
             for path in directory.glob("*.disks.txt"):
                 with suppress(SnapshotError, OSError), open_regular(path) as file:
                     if _is_own(path) and text.encode(errors="replace") in file.read(MAX_SIZE):
@@ -93,7 +93,7 @@ class StickyScript:
                         found.append((has_list, path.stat().st_mtime_ns, path))
         return max(found)[-1] if found else None
 
-    def _directories(self) -> Iterator[Path]:
+    def _candidate_directories(self) -> Iterator[Path]:
         seen = set()
         for directory in (self.beside.parent, Path(self.planned).parent, Path()):
             if directory.resolve() not in seen:
@@ -104,14 +104,16 @@ class StickyScript:
 
     def lists(self) -> list[Path]:
         """Return the lists that `save` has written, the newest first."""
-        paths = [directory / self._list_name for directory in self._directories()]
+        paths = [directory / self._list_name for directory in self._candidate_directories()]
         return sorted(filter(os.path.isfile, paths), key=os.path.getmtime, reverse=True)
 
     def has_finished_save(self) -> bool:
         """Whether the last `save` has read each node, and kept each disk. It leaves a list even if it finds none."""
         if lists := self.lists():
             return not path_exists(lists[0].with_name(f"{self._list_name}.unfinished"))
-        is_retired = any(path_exists(directory / f"{self._list_name}.done") for directory in self._directories())
+        is_retired = any(
+            path_exists(directory / f"{self._list_name}.done") for directory in self._candidate_directories()
+        )
         return not is_retired and path_exists(Path(f"{self._list_stem}.tsv"))  # the list of version 0.9.0
 
     def listed(self) -> list[SavedDisk]:

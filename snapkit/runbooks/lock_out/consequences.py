@@ -36,7 +36,7 @@ def surviving_grants(policies: Sequence[Policy], baseline: Sequence[Policy]) -> 
         if not gains:  # A policy that is unchanged allows more if another one no longer denies a part.
             before = [each for each in baseline if each.shares_a_job_with(policy)]
             now = [each for each in without_gains if each.shares_a_job_with(policy)]
-            gains = _gains(before, [policy]) if _gains(before, now) else ()
+            gains = _gained_variable_access(before, [policy]) if _gained_variable_access(before, now) else ()
         if gains:
             description = "; ".join(grant.describe(masker()) for grant in gains)
             yield SurvivingGrant(policy.Name, _jobs_text(policy.workload), description)
@@ -45,10 +45,10 @@ def surviving_grants(policies: Sequence[Policy], baseline: Sequence[Policy]) -> 
 def _own_gains(policy: Policy, clean: Policy | None) -> Sequence[Grant]:
     """Return the variables that a policy gives its job, and that its version in the baseline does not."""
     earlier = [clean] if clean is not None and clean.workload == policy.workload else []
-    return _gains(earlier, [policy])
+    return _gained_variable_access(earlier, [policy])
 
 
-def _gains(before: Iterable[Policy], after: Iterable[Policy]) -> Sequence[Grant]:
+def _gained_variable_access(before: Iterable[Policy], after: Iterable[Policy]) -> Sequence[Grant]:
     return compare_acls(_variables_of(before), _variables_of(after)).gained
 
 
@@ -74,12 +74,12 @@ def consequences_table(token_count: int, ways: Sequence[WayIn], token_file: Path
         rows.append((f"deletes all binding rules ({len(rules):,})", "Nobody can log in."))
     if names := [way.name for way in ways if way.reduced is not None]:
         effect = "Their jobs keep their variables. A task that calls Nomad's API gets HTTP 403, and may exit."
-        rows.append((f"reduces {_policies(names)}", effect))
+        rows.append((f"reduces {_policies_phrase(names)}", effect))
     if any((way.kind, way.name) == ("policy", ANONYMOUS) for way in ways):
         rows.append(("deletes the policy anonymous", "Requests without a token are refused."))
     if names := unreadable_policies(ways):
         effect = "snapkit can't parse their rules. Nomad KILLS a task that reads variables through one of them."
-        rows.append((f"deletes {_policies(names)}", effect))
+        rows.append((f"deletes {_policies_phrase(names)}", effect))
     effect = (
         "Templates that read variables are rendered again. If Vault or a cloud provider has a copy of Nomad's public "
         "keys, new tasks can't log in there until you update it."
@@ -101,14 +101,14 @@ def grants_table(grants: Sequence[SurvivingGrant], *, has_baseline: bool) -> Tab
 def prompt_warnings(ways: Sequence[WayIn], grants: Sequence[SurvivingGrant]) -> Iterator[str]:
     """Yield the sentences that also stand in the prompt itself."""
     if names := unreadable_policies(ways):
-        yield f"A task can be killed, because this deletes {_policies(names)}."
+        yield f"A task can be killed, because this deletes {_policies_phrase(names)}."
     if grants:
-        yield f"Jobs keep unchecked access to variables through {_policies([each.policy for each in grants])}."
+        yield f"Jobs keep unchecked access to variables through {_policies_phrase([each.policy for each in grants])}."
 
 
 def unreadable_policies(ways: Sequence[WayIn]) -> list[str]:
     return [way.name for way in ways if way.kind == "policy" and way.reduced is None and way.name != ANONYMOUS]
 
 
-def _policies(names: Sequence[str]) -> str:
+def _policies_phrase(names: Sequence[str]) -> str:
     return f"{counted(len(names), 'policy')}: {', '.join(names)}"

@@ -70,13 +70,13 @@ def _policies_before_reduction(situation: Situation) -> Records:
             continue
         live = find_object(situation.live, POLICIES, key)
         # The way back decides about a policy that the lock-out has deleted, so that deletion is no difference.
-        origin = removed.in_baseline if live is None else _origin(live, removed, situation)
+        origin = removed.in_baseline if live is None else _original_version(live, removed, situation)
         if origin is not None:
             policies[key] = origin.record
     return policies
 
 
-def _origin(live: AclObject, removed: Removed, situation: Situation) -> AclObject | None:
+def _original_version(live: AclObject, removed: Removed, situation: Situation) -> AclObject | None:
     """Return the version that a live policy comes from. Two versions can have the same reduced form."""
     for version in removed.versions:
         if live.content == version.content:
@@ -138,11 +138,13 @@ def authorships(situation: Situation, found: Sequence[NetDifference]) -> dict[st
         of_object = writes[difference.table, difference.key]
         # Later writes are not part of this version: a reduction, or a newer release. A node has no such index.
         own = [each for each in of_object if each.limits[0] <= difference.raft_index or difference.table == "nodes"]
-        result[difference.id] = _authorship(own, tokens, times, situation.leaked)
+        result[difference.id] = _summarize_authors(own, tokens, times, situation.leaked)
     return result
 
 
-def _authorship(writes: Sequence[Action], tokens: Mapping[str, str], times: ActionTimes, leaked: str) -> Authorship:
+def _summarize_authors(
+    writes: Sequence[Action], tokens: Mapping[str, str], times: ActionTimes, leaked: str
+) -> Authorship:
     if not writes:
         return Authorship("unknown", "unknown", False)
     by_leaked = [write for write in writes if leaked and write.accessor == leaked]

@@ -61,13 +61,13 @@ def _labelled_blocks(rules: Rules) -> Iterator[str]:
     for key, scope in LABELLED.items():
         for block in rules[key] or ():
             denials = [DENY] if DENY in (block["Capabilities"] or ()) else []
-            yield f"{scope} {_quoted(block['Name'])} {{"
+            yield f"{scope} {_quote_hcl(block['Name'])} {{"
             yield f"  capabilities = {json.dumps(denials)}"
             if paths := (block.get("Variables") or {}).get("Paths"):
                 yield "  variables {"
                 for path in paths:
                     capabilities = json.dumps(path["Capabilities"] or [])
-                    yield f"    path {_quoted(path['PathSpec'])} {{ capabilities = {capabilities} }}"
+                    yield f"    path {_quote_hcl(path['PathSpec'])} {{ capabilities = {capabilities} }}"
                 yield "  }"
             yield "}"
 
@@ -84,7 +84,7 @@ def _unlabelled_denials(rules: Rules) -> Iterator[str]:
             yield f'{scope} {{ capabilities = ["deny"] }}'
 
 
-def _quoted(label: str) -> str:
+def _quote_hcl(label: str) -> str:
     """Return a string of HCL. Its parser does not unescape what follows `${`, and reserves one character."""
     text = json.dumps(label, ensure_ascii=False)
     return text.replace("$", r"\u0024").replace("\ue123", r"\ue123")

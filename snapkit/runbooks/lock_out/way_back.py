@@ -98,10 +98,10 @@ class WayBack:
             for each in objects_of(self._situation.live, table)
             if index_of(each.record, "CreateIndex") > self._record.index
         ]
-        known_first = sorted(self._situation.removed, key=self._claim)
+        known_first = sorted(self._situation.removed, key=self._claim_sort_key)
         items = [self._item(removed, replacements) for removed in known_first]
         items += self._deleted_earlier(replacements)
-        return sorted(items, key=_order)
+        return sorted(items, key=_item_sort_key)
 
     @property
     def follows_another_lock_out(self) -> bool:
@@ -109,7 +109,7 @@ class WayBack:
         runs = {run_of(token.name) for token in objects_of(self._situation.evidence[0], TOKENS)}
         return bool(runs - {"", self._record.run})
 
-    def _claim(self, removed: Removed) -> tuple[bool, bool]:
+    def _claim_sort_key(self, removed: Removed) -> tuple[bool, bool]:
         return removed.last.id not in self._record.returned, removed.in_baseline is None
 
     def _deleted_earlier(self, replacements: list[AclObject]) -> Iterator[Item]:
@@ -126,7 +126,7 @@ class WayBack:
             doubt = _LEAKED if each.key == (situation.leaked,) else "Somebody may have revoked it on purpose."
             item = Item(removed, "as in the baseline", Stage.OMITTED, note, each, doubt=doubt)
             item = item._replace(saves_backups=self._saves_backups(each))
-            if live := self._replacement(removed, replacements):
+            if live := self._pop_replacement(removed, replacements):
                 yield item._replace(stage=Stage.BACK, note="", version=live, live=live)
             elif not item.passes_for_login:
                 yield item
@@ -137,7 +137,7 @@ class WayBack:
         return token.token.is_expired(unix_nanoseconds(saved))
 
     def _item(self, removed: Removed, replacements: list[AclObject]) -> Item:
-        doubt = self._doubt(removed)
+        doubt = self._why_needs_acceptance(removed)
         is_new = removed.in_baseline is None
         differs = is_new or removed.is_changed or bool(self._lost_grants(removed.last))
         comparison = "as in the baseline"
@@ -147,10 +147,10 @@ class WayBack:
         item = Item(removed, comparison, Stage.BACK, "", removed.last, saves_backups=saves_backups, doubt=doubt)
 
         copy = self._copies.get(removed.last.id)
-        if copy is not None and copy.content not in self._contents(removed):
+        if copy is not None and copy.content not in self._accepted_contents(removed):
             return item._replace(stage=Stage.CHANGED, version=copy)
-        if live := self._replacement(removed, replacements):
-            stage = Stage.BACK if live.content in self._contents(removed) else Stage.CHANGED
+        if live := self._pop_replacement(removed, replacements):
+            stage = Stage.BACK if live.content in self._accepted_contents(removed) else Stage.CHANGED
             return item._replace(stage=stage, version=live, live=live)
         if removed.last.id in self._record.returned:
             is_deleted = copy is None and removed.last.id in self._copies
@@ -181,14 +181,14 @@ class WayBack:
 
     # -- what is there already
 
-    def _replacement(self, removed: Removed, replacements: list[AclObject]) -> AclObject | None:
+    def _pop_replacement(self, removed: Removed, replacements: list[AclObject]) -> AclObject | None:
         """Return the live object that has taken the place of a removed one, and take it from `replacements`."""
         last = removed.last
         if last.table == POLICIES:
             live = find_object(self._situation.live, POLICIES, last.key)
             is_reduced = live is not None and any(map(live.is_reduction_of, removed.versions))
             return None if is_reduced else live
-        contents = self._contents(removed)
+        contents = self._accepted_contents(removed)
         for position, each in enumerate(replacements):
             if each.table == last.table and each.content in contents:
                 return replacements.pop(position)
@@ -202,7 +202,7 @@ class WayBack:
         pairs = zip(reversed(returned), reversed(self._record.new_tokens), strict=False)
         return {name: find_object(self._situation.live, TOKENS, (accessor,)) for name, accessor in pairs}
 
-    def _contents(self, removed: Removed) -> list[tuple[object, ...]]:
+    def _accepted_contents(self, removed: Removed) -> list[tuple[object, ...]]:
         """Return the contents with which an object counts as back."""
         contents = [version.content for version in removed.versions]
         if removed.last.table == TOKENS:
@@ -234,7 +234,7 @@ class WayBack:
 
     # -- what needs the responder
 
-    def _doubt(self, removed: Removed) -> str:
+    def _why_needs_acceptance(self, removed: Removed) -> str:
         """Return why an object needs acceptance although its record may be as in the baseline, or ""."""
         last = removed.last
         if (last.table, last.key) == (TOKENS, (self._situation.leaked,)):
@@ -295,7 +295,7 @@ class WayBack:
         """Whether an object would give somebody the use of a difference, or a difference the use of the object."""
         if each.table == POLICIES:
             if difference.table == "jobs":
-                return _serves(each.policy, *difference.key)
+                return _policy_may_apply(each.policy, *difference.key)
             if difference.table == POLICIES and difference.key != each.key:  # It may have denied a part of the grants.
                 states = (self._situation.baseline, self._situation.live)
                 others = filter(None, (find_object(state, POLICIES, difference.key) for state in states))
@@ -359,7 +359,7 @@ class WayBack:
         return access.acl(policies).allow_operator("snapshot-save")
 
 
-def _order(item: Item) -> tuple[int, bool, str]:
+def _item_sort_key(item: Item) -> tuple[int, bool, str]:
     last = item.removed.last
     return (TOKENS, RULES, POLICIES).index(last.table), not item.saves_backups, last.grant + last.name
 
@@ -370,10 +370,10 @@ def _roles_of(state: Snapshot) -> dict[str, list[str]]:
 
 def _may_serve(policy: Policy, old: OldAllocations) -> bool:
     """Whether a policy may apply to some old allocations. If their job is unknown, that of any job may."""
-    return _serves(policy, old.namespace, old.job) if old.has_known_job else policy.is_attached
+    return _policy_may_apply(policy, old.namespace, old.job) if old.has_known_job else policy.is_attached
 
 
-def _serves(policy: Policy, namespace: str, job: str) -> bool:
+def _policy_may_apply(policy: Policy, namespace: str, job: str) -> bool:
     """Whether a policy may apply to a job. Before Nomad 1.10.2, one for `shop-worker` also served the job `shop`."""
     workload = policy.workload
     return workload.Namespace == namespace and (not workload.JobID or workload.JobID.startswith(job_of_run(job)))

@@ -38,11 +38,11 @@ def write_rows(items: Sequence[Item]) -> list[tuple[str, str, str]]:
         grant = item.version.grant
         if item.stage is not Stage.READY:
             grant = f"for now, only the variables of this: {grant}"
-        rows.append((item.removed.last.label, _comparison(item), grant))
+        rows.append((item.removed.last.label, _comparison_text(item), grant))
     return rows
 
 
-def _comparison(item: Item) -> str:
+def _comparison_text(item: Item) -> str:
     clean = item.removed.in_baseline
     if clean is not None and item.removed.is_changed and item.version.content == clean.content:
         return "changed; this is the baseline's version"
@@ -60,18 +60,18 @@ def remaining_details(items: Sequence[Item]) -> Iterator[Detail]:
             "one version, the first 8 characters of its ID are enough."
         )
     for title, stage in (("Not confirmed", Stage.READY), ("Waiting", Stage.WAITING)):
-        waiting = [(*_cells(item), item.note) for item in in_stage(items, stage)]
+        waiting = [(*_row_cells(item), item.note) for item in in_stage(items, stage)]
         yield Table(title, (*COLUMNS, "Next step"), waiting)
     changed = [(item.removed.last.label, item.version.grant) for item in in_stage(items, Stage.CHANGED)]
     yield Table("Changed since the lock-out", ("Object", "Grants now"), changed, always_open=True)
-    yield Table("Back", COLUMNS, list(map(_cells, in_stage(items, Stage.BACK))), collapsed=True)
-    omitted = Counter((*_cells(item), item.note) for item in in_stage(items, Stage.OMITTED))
+    yield Table("Back", COLUMNS, list(map(_row_cells, in_stage(items, Stage.BACK))), collapsed=True)
+    omitted = Counter((*_row_cells(item), item.note) for item in in_stage(items, Stage.OMITTED))
     counted_rows = [(*cells, count) for cells, count in omitted.items()]
     yield Table("Not brought back", (*COLUMNS, "Reason", "Count"), counted_rows, collapsed=True)
 
 
-def _cells(item: Item) -> tuple[str, str, str]:
-    return item.removed.last.label, _comparison(item), item.version.grant
+def _row_cells(item: Item) -> tuple[str, str, str]:
+    return item.removed.last.label, _comparison_text(item), item.version.grant
 
 
 def _unaccepted_rows(item: Item) -> Iterator[tuple[str, str, str]]:
@@ -110,7 +110,7 @@ def summary_rows(items: Sequence[Item]) -> list[tuple[str, str]]:
     }
     rows = []
     for subject, group in groups.items():
-        states = list(_states(group))
+        states = list(_state_texts(group))
         if subject == "Logins" and logins:
             count = counted(len(logins), "token")
             states.append(
@@ -121,7 +121,7 @@ def summary_rows(items: Sequence[Item]) -> list[tuple[str, str]]:
     return rows
 
 
-def _states(items: Sequence[Item]) -> Iterator[str]:
+def _state_texts(items: Sequence[Item]) -> Iterator[str]:
     """Yield the state of a group, and then that of each token that is not back. Equal tokens share one."""
     sentences = []
     if back := in_stage(items, Stage.BACK):

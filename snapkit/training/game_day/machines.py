@@ -106,7 +106,7 @@ class Machines:
         """Start agents, and wait until each one answers."""
         for agent in agents:
             agent.start()
-        self.wait(", ".join(agent.name for agent in agents), lambda: all(map(self._answers, agents)), agents)
+        self.wait(", ".join(agent.name for agent in agents), lambda: all(map(self._is_responding, agents)), agents)
 
     def has_leader(self, server: Agent | None = None) -> bool:
         """Whether a server, by default the first, runs and knows a leader. A stale read answers at once."""
@@ -115,7 +115,7 @@ class Machines:
             return server.is_running and bool(self.api("", server).get("/v1/status/leader", stale=True).value)
         return False
 
-    def _answers(self, agent: Agent) -> bool:
+    def _is_responding(self, agent: Agent) -> bool:
         return bool(self.api("", agent).get_bytes("/v1/metrics"))  # needs neither a token nor a leader
 
     def reinstate(self, secret: str) -> None:

@@ -69,7 +69,7 @@ class PracticeJobs:
 
     def run_web(self, client: Client, version: str) -> None:
         """Run the service that has a template."""
-        job = self._job("web", "service", version)
+        job = self._job_spec("web", "service", version)
         group = job["TaskGroups"][0]
         group["Count"] = WEB_COUNT
         template = f'{{{{ with nomadVar "{GREETING_PATH}" }}}}{{{{ .greeting }}}}{{{{ end }}}}'
@@ -78,11 +78,11 @@ class PracticeJobs:
 
     def run(self, client: Client, name: str, kind: str) -> None:
         """Run a job without a template. A service or system job listens on a port, and a batch job exits at once."""
-        _register(client, self._job(name, kind, "v1"))
+        _register(client, self._job_spec(name, kind, "v1"))
 
     def schedule_report(self, client: Client) -> None:
         """Register the periodic job. It runs every five minutes, counted from now."""
-        job = self._job("report", "batch", "v1")
+        job = self._job_spec("report", "batch", "v1")
         first_minute = datetime.now(UTC).minute % 5
         job["Periodic"] = {"Enabled": True, "SpecType": "cron", "Spec": f"{first_minute}-59/5 * * * *"}
         _register(client, job)
@@ -97,7 +97,7 @@ class PracticeJobs:
             list(pool.map(count, range(DAY_WRITES)))
         client.put(f"/v1/var/{ORDERS_PATH}", {"Items": {"count": str(DAY_WRITES)}})
 
-    def _job(self, name: str, kind: str, version: str) -> dict[str, Any]:
+    def _job_spec(self, name: str, kind: str, version: str) -> dict[str, Any]:
         task = {
             "Name": "main",
             "Driver": "raw_exec",

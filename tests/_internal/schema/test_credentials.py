@@ -5,7 +5,7 @@ import random
 import pytest
 
 from snapkit._internal.schema.codec import to_json
-from snapkit._internal.schema.credentials import _masked, mask_credentials
+from snapkit._internal.schema.credentials import _mask_text, mask_credentials
 from snapkit._internal.schema.masking import MetadataShown, paths_read
 from snapkit._internal.schema.types import Type
 from snapkit.investigate.redact.forms import secrets_by_form
@@ -132,7 +132,7 @@ def test_the_hint_misses_no_credential():
     with_credentials = 0
     for _ in range(20_000):
         text = "".join(chooser.choice(words) + chooser.choice(separators) for _ in range(4))
-        expected = _masked.__wrapped__(text, MASK, True)
+        expected = _mask_text.__wrapped__(text, MASK, True)
         assert mask_credentials(text, MASK, free_text=True) == expected
         with_credentials += expected != text
     assert with_credentials > 200

@@ -152,7 +152,8 @@ def test_nomad_types_json_has_only_known_marks() -> None:
 def test_each_newer_or_removed_field_has_its_exact_release():
     """Without `added in`, neither `verify` nor `recover` would warn about a release that drops the field."""
     unmarked = []
-    for struct in types._definitions()["structs"].keys() - {"VaultAccessor"}:  # its Token is in no supported release
+    # its Token is in no supported release
+    for struct in types._load_definitions()["structs"].keys() - {"VaultAccessor"}:
         for field in fields(struct).values():
             if (field.since and not field.added) or (field.last and not field.removed):
                 unmarked.append(f"{struct}.{field.name}")
@@ -161,7 +162,7 @@ def test_each_newer_or_removed_field_has_its_exact_release():
 
 def test_every_type_that_the_schema_names_exists() -> None:
     scalar = r"string|bytes|bool|time|duration|any|u?int(8|16|32|64)?|float64|struct"
-    for struct in types._definitions()["structs"]:
+    for struct in types._load_definitions()["structs"]:
         for field in types.fields(struct).values():
             inner = field.type
             while inner.element:

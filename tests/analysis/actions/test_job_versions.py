@@ -6,7 +6,7 @@ import snapkit
 from snapkit._internal.model.json_values import from_api
 from snapkit._internal.model.nodes import NodeStub
 from snapkit.analysis.actions.probes import LOOKALIKE
-from snapkit.restore.clients.client_probe import _job as probe_job
+from snapkit.restore.clients.client_probe import _probe_job as probe_job
 from tests.support import forge, samples
 
 SECOND = 10**9

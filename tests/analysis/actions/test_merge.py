@@ -8,7 +8,7 @@ import pytest
 
 import snapkit
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.actions.merge import _combined, _has_effect_of
+from snapkit.analysis.actions.merge import _has_effect_of, _merge_actions
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.log import audit
 from tests.cli import output_of
@@ -59,7 +59,7 @@ def test_an_automatic_rollback_does_not_get_the_token_of_the_request_that_caused
     job = ("default", "web")
     shown = Action(Verb.ROLLED_BACK, "jobs", job, (10, 20), index=15)
     logged = Action(Verb.ROLLED_BACK, "jobs", job, (10, 20), index=15, accessor="a-admin")
-    assert _combined(logged, shown).accessor == ""
+    assert _merge_actions(logged, shown).accessor == ""
 
 
 def test_only_a_log_that_covers_a_guess_settles_it():

@@ -13,7 +13,7 @@ from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.job_states import NOT_FINE
 from snapkit.investigate.charts.node_columns import distinguishing_parts
 from snapkit.investigate.charts.placement_rows import placement_rows
-from snapkit.investigate.charts.tokens import ActionMark, _rows
+from snapkit.investigate.charts.tokens import ActionMark, _chart_rows
 from tests.conftest import DATA, path_of
 from tests.support import samples
 
@@ -194,7 +194,7 @@ def test_the_intruder_has_the_first_lane():
 def test_1000_tokens_share_lanes_and_lose_no_action():
     marks = [ActionMark(f"token {number % 1000}", "registered job", number, number) for number in range(5000)]
     marks.append(ActionMark("token 999", "changed policy", 5000, 5000, 1, "error"))
-    rows = list(_rows(marks, 16))
+    rows = list(_chart_rows(marks, 16))
     assert len(rows) == 12
     assert (rows[1].lane, rows[1].text, rows[-1].lane) == ("token 999", "changed policy", "990 other tokens")
     assert sorted(mark for row in rows for mark in row.marks) == sorted(marks)

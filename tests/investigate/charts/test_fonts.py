@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 
 import snapkit
-from snapkit.investigate.charts.fonts import _fallbacks
+from snapkit.investigate.charts.fonts import _find_fallback_fonts
 
 
 @pytest.fixture(autouse=True)
@@ -16,9 +16,9 @@ def installed(monkeypatch, tmp_path):
     damaged.write_text("no font")
     fonts = [str(damaged), str(Path(mpl.get_data_path(), "fonts", "ttf", "STIXGeneral.ttf"))]
     monkeypatch.setattr("matplotlib.font_manager.findSystemFonts", lambda: fonts)
-    _fallbacks.cache_clear()
+    _find_fallback_fonts.cache_clear()
     yield
-    _fallbacks.cache_clear()
+    _find_fallback_fonts.cache_clear()
 
 
 def test_an_installed_font_draws_the_character(tmp_path):

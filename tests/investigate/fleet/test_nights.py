@@ -17,7 +17,7 @@ from snapkit.investigate.fleet import check as checking
 from snapkit.investigate.fleet import inventory
 from snapkit.investigate.fleet.backup import Backup
 from snapkit.investigate.fleet.clusters import clusters_of
-from snapkit.investigate.fleet.problems import _problems
+from snapkit.investigate.fleet.problems import _cluster_problems
 from snapkit.investigate.fleet.retention_decisions import decide
 from snapkit.investigate.redact.redactor import redact
 from tests.support import forge
@@ -161,7 +161,7 @@ class Metadata:
             for backup, is_kept, _ in decide(cluster, keep):
                 if not is_kept:
                     del self.backups[backup.file]
-            kinds = {problem.kind for problem in _problems(cluster, MAX_AGE, "error", None, is_clone=False)}
+            kinds = {problem.kind for problem in _cluster_problems(cluster, MAX_AGE, "error", None, is_clone=False)}
             problems.append(({backup.file for backup in cluster.backups}, kinds))
         return problems
 

@@ -4,7 +4,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.indicators.definitions import INDICATORS, Indicator, public
-from snapkit.investigate.triage.terminal import _examples
+from snapkit.investigate.triage.terminal import _example_lines
 from tests.conftest import DATA
 from tests.investigate.triage.builders import MINER, env, gone, job, node, put, snapshots, template, token, variable
 
@@ -92,4 +92,4 @@ def test_a_token_that_only_the_log_has_is_called_a_management_token():
 def test_actions_on_unknown_objects_are_counted_without_their_objects():
     days = [snapkit.open(DATA / f"v2.0.5/{day}.snap") for day in ("tuesday", "thursday")]
     [line] = [line for line in snapkit.triage(*days, rules=[]).lines if not line.actions[0].key]
-    assert list(_examples([line, line])) == ["2 similar actions. One example: An unknown token was deleted."]
+    assert list(_example_lines([line, line])) == ["2 similar actions. One example: An unknown token was deleted."]

@@ -582,4 +582,6 @@ def test_a_node_that_somebody_else_made_ineligible_stays_so(journal, later_step)
 def test_a_shared_dynamic_port_replaces_only_an_allocation_that_is_known_to_run(journal, state):
     allocation = Allocation("new", ("default", "web"), "service", state)
     workloads = SimpleNamespace(to_restart=lambda _: [], shared_ports=lambda: [(allocation, allocation)])
-    assert confirming(MockCluster(), journal, print)._due(workloads, ()) == [allocation] * (state == "running")
+    assert confirming(MockCluster(), journal, print)._allocations_to_replace(workloads, ()) == [allocation] * (
+        state == "running"
+    )

@@ -277,7 +277,7 @@ def test_an_interrupted_upload_can_be_repeated_with_the_acceptance(friday, tmp_p
 def test_a_restore_changes_only_the_record_of_a_volume():
     folder = Path(__file__).parents[1] / "snapshots" / "csi"
     with snapkit.open(folder / "before.snap") as live, snapkit.open(folder / "backup.snap") as backup:
-        findings = list(preflight._effects(impact.effects(live, backup)))
+        findings = list(preflight._effect_findings(impact.effects(live, backup)))
     messages = {finding.place: finding.message for finding in findings}
     assert messages["table csi_volumes, default/billing (billing)"].startswith("A deleted volume")
     assert messages["table csi_volumes, default/legacy (legacy)"].startswith("A restored volume")

@@ -31,6 +31,6 @@ def test_only_what_had_ended_may_be_gone_and_only_after_a_write(last_write, plac
     indexes = [{"Key": row, "Value": last_write} for row in ("jobs", "deployment")]
     with snapkit.open(samples.archive(BACKUP)) as backup, snapkit.open(samples.archive({"indexes": indexes})) as live:
         drift = compare(backup, live)
-        findings = list(after_restore._objects(drift, live, backup, datetime(2026, 1, 1, tzinfo=UTC)))
-        findings += after_restore._counts(drift, live, backup)
+        findings = list(after_restore._check_objects(drift, live, backup, datetime(2026, 1, 1, tzinfo=UTC)))
+        findings += after_restore._check_record_counts(drift, live, backup)
     assert {finding.place for finding in findings if finding.severity != "note"} == places

@@ -38,15 +38,15 @@ _PLANS: dict[tuple[Any, ...], JsonPlan] = {}  # at most two for each type in the
 
 def json_plan(type_: Type, secret: bool = False) -> JsonPlan:
     """Return the plan for the values of a type. Get it once to convert many values."""
-    key = (_signature(type_), secret)
+    key = (_type_cache_key(type_), secret)
     if key not in _PLANS:
         _PLANS[key] = JsonPlan(type_, secret)
     return _PLANS[key]
 
 
-def _signature(type_: Type) -> tuple[Any, ...]:
+def _type_cache_key(type_: Type) -> tuple[Any, ...]:
     """Return the cache key of a type. Equal types can differ in `content`, which decides what is masked."""
-    return type_.kind, type_.struct, type_.content, type_.element and _signature(type_.element)
+    return type_.kind, type_.struct, type_.content, type_.element and _type_cache_key(type_.element)
 
 
 class JsonPlan:
@@ -61,14 +61,14 @@ class JsonPlan:
     def convert(self, value: Any, mask: Mask, depth: int = MAX_DEPTH) -> Any:
         """Convert an unpacked value, as `to_json()` describes."""
         if isinstance(value, dict):
-            return self._map(value, mask, depth - 1)
+            return self._convert_map(value, mask, depth - 1)
         if isinstance(value, list):
             return self._list(value, mask, depth - 1)
         match value:
             case bytes() if len(value) <= MAX_CACHED_STRING:
                 return _cached_string(self, value, mask)
             case bytes():
-                return self._string(value, mask)
+                return self._convert_string(value, mask)
             case float() if value.is_integer() and abs(value) < 1e21:
                 return int(value)  # Go prints 137, not 137.0, and only larger numbers with an exponent
             case float() if not math.isfinite(value):
@@ -79,7 +79,7 @@ class JsonPlan:
                 return to_json(value.data, Type("bytes"), mask, self._secret)
         return value
 
-    def _map(self, value: dict[Any, Any], mask: Mask, depth: int) -> dict[str, Any]:
+    def _convert_map(self, value: dict[Any, Any], mask: Mask, depth: int) -> dict[str, Any]:
         """Convert a struct or a map. The loop sees nearly every value, so it has shortcuts around `convert()`."""
         if depth <= 0 and value:
             raise RecordError(f"The value is nested more than {MAX_DEPTH} levels deep")
@@ -130,7 +130,7 @@ class JsonPlan:
         """The plan of the items of a list."""
         return json_plan(self.type.element or ANY, self._secret or hides_items(self.type, "list"))
 
-    def _string(self, value: bytes, mask: Mask) -> str | None:
+    def _convert_string(self, value: bytes, mask: Mask) -> str | None:
         """Convert text, bytes or a time, which are all strings in msgpack. A secret is masked."""
         kind = self.type.kind
         if kind not in ("time", "bytes"):
@@ -144,7 +144,7 @@ class JsonPlan:
         return base64.b64encode(value).decode()
 
 
-_cached_string = lru_cache(maxsize=20_000)(JsonPlan._string)  # most strings occur in many records
+_cached_string = lru_cache(maxsize=20_000)(JsonPlan._convert_string)  # most strings occur in many records
 
 
 class _TextDurationPlan(JsonPlan):

@@ -26,7 +26,7 @@ def unpack(data: Buffer) -> Any:
     try:
         return msgpack.unpackb(data, raw=True, strict_map_key=False, use_list=True)
     except (ValueError, TypeError, msgpack.UnpackException, OverflowError) as error:
-        raise RecordError(f"The value is not a msgpack value ({_reason(error)})") from error
+        raise RecordError(f"The value is not a msgpack value ({_error_message(error)})") from error
 
 
 def pack(value: Any) -> bytes:
@@ -35,7 +35,7 @@ def pack(value: Any) -> bytes:
     return packed
 
 
-def _reason(error: Exception) -> str:
+def _error_message(error: Exception) -> str:
     """Return the message of a decoding error. Some of msgpack's errors have none."""
     return str(error).rstrip(".") or {
         "FormatError": "a byte that msgpack does not use",
