@@ -8,12 +8,12 @@ import { includeIgnoreFile } from "eslint/config";
 // These files are older than the lint. Add no file here.
 const NOT_LINTED = [
   "snapkit/emulator/web_ui.js",
-  "snapkit/jupyter/clock.js",
-  "snapkit/jupyter/events.js",
-  "snapkit/jupyter/front.js",
+  "snapkit/jupyter/static/clock.js",
+  "snapkit/jupyter/static/events.js",
+  "snapkit/jupyter/static/front.js",
   "snapkit/jupyter/labextensions/snapkit/viewer.js",
-  "snapkit/jupyter/live.js",
-  "snapkit/jupyter/tree.js",
+  "snapkit/jupyter/static/live.js",
+  "snapkit/jupyter/static/tree.js",
 ];
 
 // Add a name when a script needs it. With all of a browser's names, an undeclared `status` or `name` would pass.
@@ -57,5 +57,5 @@ export default [
     languageOptions: { globals: Object.fromEntries(BROWSER.map((name) => [name, "readonly"])) },
     rules: { "max-lines-per-function": ["error", 50] },
   },
-  { files: ["snapkit/jupyter/*.js"], processor: widgetScript },
+  { files: ["snapkit/jupyter/static/*.js"], processor: widgetScript },
 ];

@@ -23,6 +23,9 @@ MOVED = {
     "snapkit.redact": "snapkit.investigate.redact",
     "snapkit.report": "snapkit._internal.display",
     "snapkit.restore.servers": "snapkit.restore.data_directory",
+    "snapkit.restore.state": "snapkit.restore.upload",
+    "snapkit.restore.sticky": "snapkit.restore.sticky_disks",
+    "snapkit.runbooks.lock_out": "snapkit.runbooks.steps.lost_token",
     "snapkit.schema": "snapkit._internal.schema",
     "snapkit.server": "snapkit.emulator",
     # modules
@@ -51,25 +54,25 @@ MOVED = {
     "snapkit.analysis.why.obstacles": "snapkit.investigate.why.scheduler_checks",
     "snapkit.analysis.why.reads": "snapkit.analysis.access.task_reads",
     "snapkit.analysis.why.turned_off": "snapkit.investigate.why.stopped_jobs",
-    "snapkit.archive.age": "snapkit.archive.age_encryption",
-    "snapkit.archive.finding": "snapkit.archive.backup_search",
+    "snapkit.archive.age": "snapkit.archive.io.age_encryption",
+    "snapkit.archive.finding": "snapkit.archive.discovery.find_backups",
     "snapkit.archive.raft": "snapkit.archive.raft_snapshots",
-    "snapkit.archive.walking": "snapkit.archive.globbing",
-    "snapkit.archive.wrapping": "snapkit.archive.unwrapping",
+    "snapkit.archive.walking": "snapkit.archive.io.globbing",
+    "snapkit.archive.wrapping": "snapkit.archive.wrappers.unwrapping",
     "snapkit.bundled": "snapkit._internal.bundled",
-    "snapkit.checks.container": "snapkit.checks.archive_file",
-    "snapkit.checks.directory": "snapkit.checks.data_directory",
+    "snapkit.checks.container": "snapkit.checks.backup.archive_file",
+    "snapkit.checks.directory": "snapkit.checks.server.data_directory",
     "snapkit.checks.subject": "snapkit.checks.check_input",
     "snapkit.cli.cluster": "snapkit.cli.save_serve",
-    "snapkit.cli.full_restore": "snapkit.cli.restore",
+    "snapkit.cli.full_restore": "snapkit.cli.commands.restore",
     "snapkit.cli.investigate": "snapkit.cli.diff_history",
     "snapkit.cli.learn": "snapkit.cli.demo_lab",
     "snapkit.cli.pages": "snapkit.cli.report_case",
     "snapkit.cli.recovery": "snapkit.cli.recover_rebuild",
-    "snapkit.cli.rights": "snapkit.cli.who",
+    "snapkit.cli.rights": "snapkit.cli.commands.who",
     "snapkit.client.result": "snapkit.client.upload_result",
     "snapkit.files": "snapkit._internal.files",
-    "snapkit.fleet.keys": "snapkit.investigate.fleet.root_keys",
+    "snapkit.fleet.keys": "snapkit.investigate.fleet.missing_root_keys",
     "snapkit.fleet.protection": "snapkit.investigate.fleet.retention_decisions",
     "snapkit.fleet.upgrade": "snapkit.investigate.fleet.store_migration",
     "snapkit.formats": "snapkit._internal.formats",
@@ -103,35 +106,35 @@ MOVED = {
     "snapkit.report.hash_chain": "snapkit._internal.hash_chain",
     "snapkit.report.headline": "snapkit._internal.display.health_summary",
     "snapkit.report.picture": "snapkit._internal.display.incident_picture",
-    "snapkit.restore.clients.client_status": "snapkit.restore.state.client_status",
+    "snapkit.restore.clients.client_status": "snapkit.restore.upload.after.clients_out_of_sync",
     "snapkit.restore.clients.ghosts": "snapkit.restore.clients.dead_allocations",
-    "snapkit.restore.clients.raised_index": "snapkit.restore.state.raised_index",
+    "snapkit.restore.clients.raised_index": "snapkit.restore.upload.before.raised_index",
     "snapkit.restore.clients.stubs": "snapkit.restore.clients.held_resources",
-    "snapkit.restore.clients.waking": "snapkit.restore.state.client_status",
-    "snapkit.restore.clients.workloads": "snapkit.restore.clients.running_jobs",
+    "snapkit.restore.clients.waking": "snapkit.restore.upload.after.clients_out_of_sync",
+    "snapkit.restore.clients.workloads": "snapkit.restore.clients.job_watch_result",
     "snapkit.restore.confirmation": "snapkit.restore.planning.confirmation",
-    "snapkit.restore.disk_commands": "snapkit.restore.sticky.disk_commands",
+    "snapkit.restore.disk_commands": "snapkit.restore.sticky_disks.disk_commands",
     "snapkit.restore.job_validation": "snapkit.restore.objects.job_validation",
     "snapkit.restore.next_steps": "snapkit.restore.outcome.next_steps",
     "snapkit.restore.object_files": "snapkit.restore.objects.object_files",
-    "snapkit.restore.opening": "snapkit.restore.state.opening",
+    "snapkit.restore.opening": "snapkit.restore.upload.before.begin_or_resume",
     "snapkit.restore.outcome.job_rows": "snapkit.restore.screens.outcome_table",
     "snapkit.restore.outcome.outcome_screen": "snapkit.restore.screens.outcome_screen",
     "snapkit.restore.outcome.screen_layout": "snapkit.restore.screens.outcome_layout",
-    "snapkit.restore.outcome.step_list": "snapkit.restore.screens.step_list",
+    "snapkit.restore.outcome.step_list": "snapkit.restore.screens.outcome_steps",
     "snapkit.restore.planning.disconnects": "snapkit._internal.model.jobs",
     "snapkit.restore.planning.job_table": "snapkit.restore.screens.plan_table",
     "snapkit.restore.planning.plan_screen": "snapkit.restore.screens.plan_screen",
     "snapkit.restore.planning.screen_layout": "snapkit.restore.screens.plan_layout",
     "snapkit.restore.planning.screen_warnings": "snapkit.restore.screens.plan_warnings",
     "snapkit.restore.restart_offer": "snapkit.restore.outcome.restart_offer",
-    "snapkit.restore.run": "snapkit.restore.state.run_context",
-    "snapkit.restore.run_context": "snapkit.restore.state.run_context",
-    "snapkit.restore.saved_data": "snapkit.restore.sticky.saved_data",
+    "snapkit.restore.run": "snapkit.restore.upload.run_context",
+    "snapkit.restore.run_context": "snapkit.restore.upload.run_context",
+    "snapkit.restore.saved_data": "snapkit.restore.sticky_disks.saved_data",
     "snapkit.restore.screen_lines": "snapkit.restore.screens.lines",
-    "snapkit.restore.state.replacement": "snapkit.restore.state.session",
+    "snapkit.restore.state.replacement": "snapkit.restore.upload.session",
     "snapkit.restore.wording": "snapkit.restore.messages",
-    "snapkit.runbooks.backups": "snapkit.restore.backup_choice",
+    "snapkit.runbooks.backups": "snapkit.restore.newest_backup_of_cluster",
     "snapkit.server.days": "snapkit.emulator.served_states",
     "snapkit.snapshot.comparisons": "snapkit.snapshot.condition_operators",
     "snapkit.snapshot.decoder": "snapkit.snapshot.nested_columns",
@@ -139,17 +142,124 @@ MOVED = {
     "snapkit.snapshot.reservations": "snapkit._internal.model.reservations",
     "snapkit.text_files": "snapkit._internal.text_files",
     "snapkit.training.game_day.scene": "snapkit.training.game_day.history",
-    "snapkit.training.game_day.world": "snapkit.training.game_day.recovery_checks",
+    "snapkit.training.game_day.world": "snapkit.training.game_day.repair_checks",
     "snapkit.training.story": "snapkit.training.exercise_files",
     "snapkit.workers": "snapkit._internal.workers",
 }
+#: An old package and a new one -> the modules that have moved. `old:new` has also got another name.
+REGROUPED = {
+    ("snapkit.analysis.access", "snapkit.analysis.access"): (
+        "authority:token_resolution names:deciding_rules permissions:holder_permissions rules:policy_parser"
+    ),
+    ("snapkit.analysis.actions", "snapkit.analysis.actions"): (
+        "details:detail_for_rules listing:action_table root_keys:root_key_rotations summaries:summary_for_rules"
+    ),
+    ("snapkit.analysis.health", "snapkit.analysis.health"): (
+        "notes:restart_and_revert_notes reasons:reason_text tasks:task_failures"
+    ),
+    ("snapkit.analysis.log", "snapkit.analysis.log"): "outcomes:write_verdicts versions:written_objects",
+    ("snapkit.archive", "snapkit.archive"): "raft_directory:directory_as_source series_files:path_expansion",
+    ("snapkit.archive", "snapkit.archive.discovery"): "backup_search:find_backups",
+    ("snapkit.archive", "snapkit.archive.format"): "checksums records targz value_limits",
+    ("snapkit.archive", "snapkit.archive.io"): (
+        "age_encryption globbing locations:file_listing pipes spool storage:object_storage"
+    ),
+    ("snapkit.archive", "snapkit.archive.wrappers"): "other_files:not_a_snapshot sniffing unwrapping",
+    ("snapkit.checks", "snapkit.checks"): "as_backup:accept_wrapped_backup",
+    ("snapkit.checks", "snapkit.checks.backup"): (
+        "archive_file job_settings:retired_job_settings references state_bin target_release"
+    ),
+    ("snapkit.checks", "snapkit.checks.server"): (
+        "data_directory directory_log:raft_log directory_owner:file_owner directory_peers:peers"
+    ),
+    ("snapkit.cli", "snapkit.cli"): "corrections:did_you_mean",
+    ("snapkit.cli", "snapkit.cli.commands"): (
+        "disk_usage:sizes_of_directory fleet log redact restore restore_dialog restore_outcome restore_plan show "
+        "timeline triage verify who why"
+    ),
+    ("snapkit.investigate.fleet", "snapkit.investigate.fleet"): (
+        "backup:backup_metadata check:nightly_check check_result:nightly_check_output clusters:cluster_grouping "
+        "links:symlink_targets notes:nightly_check_notes problems:nightly_check_problems "
+        "root_keys:missing_root_keys unread:unread_backups writer:store_writer"
+    ),
+    ("snapkit.investigate.triage", "snapkit.investigate.triage"): (
+        "changed_values:value_change_kinds deciding_values:action_text_details display:html_output "
+        "exposures:exposed_tokens granted_access:uses_of_granted_access lines:action_list_types "
+        "links:finding_links listing:action_list new_content:content_indicators permissions:permission_indicators "
+        "questions:whom_to_ask routines:recurrence_counter settings:changed_job_settings terminal:terminal_output"
+    ),
+    ("snapkit.investigate.triage", "snapkit.investigate.triage.leak_review"): (
+        "acl_grants:acl_grant_text acl_review job_differences lock_out:lock_out_rows "
+        "net_differences:baseline_differences rotation_list"
+    ),
+    ("snapkit.investigate.why", "snapkit.investigate.why"): (
+        "causes:suspect_ranking changes:suspect_texts diagnoses:causes_without_write hosts:node_suspects "
+        "inputs:task_input_suspects job_repairs:advice_to_revert_job nodes:node_history "
+        "readiness:restart_obstacles recoveries:advice_to_recover suspects:suspect_types"
+    ),
+    ("snapkit.jupyter", "snapkit.jupyter"): (
+        "browser:base_browser calendar:calendar_browser changes:changes_browser events:timeline_browser "
+        "explorer:snapshot_browser explorer_rows:snapshot_browser_rows findings:verify_browser "
+        "links:snapshot_browser_links summary:record_summary tree:record_tree"
+    ),
+    ("snapkit.restore.clients", "snapkit.restore.clients"): (
+        "eligibility:temporary_ineligibility ineligible_clients:no_eligible_node job_goals:desired_counts "
+        "job_traits:restart_safety running_jobs:job_watch_result singleton_wait:wait_for_removed_tasks "
+        "unreachable:orphaned_allocations"
+    ),
+    ("snapkit.restore.objects", "snapkit.restore.objects"): "comparison:live_differences target:target_region",
+    ("snapkit.restore.planning", "snapkit.restore.planning"): (
+        "impact:object_effects job_effect:job_effect_types key_checks:root_key_checks "
+        "node_effects:job_effect_prediction node_findings:job_effect_findings plan_content:plan_types"
+    ),
+    ("snapkit.restore.screens", "snapkit.restore.screens"): "numbering:plan_steps step_list:outcome_steps",
+    ("snapkit.restore.state", "snapkit.restore.upload.after"): (
+        "absent_clients:stranded_jobs after_restore:compare_with_backup client_status:clients_out_of_sync "
+        "collected:garbage_collected removed_allocations state_check"
+    ),
+    ("snapkit.restore.state", "snapkit.restore.upload.before"): (
+        "interrupted:interrupted_restores opening:begin_or_resume planned_restore:confirm_plan raised_index "
+        "rollback:confirm_rollback"
+    ),
+    ("snapkit.runbooks", "snapkit.runbooks.engine"): (
+        "inputs:prompts mode:real_or_practice next_runbook practice:practice_incident screen:show_and_scroll "
+        "step_runner summary timeline tokens:tokens_in_backup"
+    ),
+    ("snapkit.runbooks", "snapkit.runbooks.steps"): "suggestion:suggested_objects",
+    ("snapkit.runbooks", "snapkit.runbooks.steps.lost_token"): "access_step:regain_access_step leak_step:rotation_step",
+    ("snapkit.runbooks", "snapkit.runbooks.steps.restore"): (
+        "job_report plan_details repair_steps restore_steps:final_steps upload_step"
+    ),
+    ("snapkit.runbooks", "snapkit.runbooks.steps.servers"): "backup_comparison",
+    ("snapkit.runbooks.lock_out", "snapkit.runbooks.steps.lost_token"): (
+        "leftovers:remaining_access procedure:lock_out_writes steps:lock_out_step way_back:bring_back_plan "
+        "way_back_step:bring_back_step ways_in:access_without_token"
+    ),
+    ("snapkit.snapshot", "snapkit.snapshot"): (
+        "actors:recorded_tokens extract:fleet_store_tables paths:field_paths patterns:search_patterns "
+        "root_keys:wrapped_root_keys volumes:host_volume_users"
+    ),
+    ("snapkit.training.game_day", "snapkit.training.game_day"): "copies:runbook_copies recovery_checks:repair_checks",
+}
+MOVED |= {
+    f"{old}.{word.split(':')[0]}": f"{new}.{word.split(':')[-1]}"
+    for (old, new), words in REGROUPED.items()
+    for word in words.split()
+}
 #: An old module -> the modules that now have its names.
 SPLIT = {
-    "snapkit.cli.demo_lab": ("snapkit.cli.demo", "snapkit.cli.lab"),
-    "snapkit.cli.diff_history": ("snapkit.cli.diff", "snapkit.cli.history"),
-    "snapkit.cli.recover_rebuild": ("snapkit.cli.recover", "snapkit.cli.rebuild"),
-    "snapkit.cli.report_case": ("snapkit.cli.report", "snapkit.cli.case"),
-    "snapkit.cli.save_serve": ("snapkit.cli.save", "snapkit.cli.serve"),
+    "snapkit.cli.read": (
+        "snapkit.cli.commands.inspect",
+        "snapkit.cli.commands.overview",
+        "snapkit.cli.commands.search",
+        "snapkit.cli.commands.sizes",
+        "snapkit.cli.commands.export",
+    ),
+    "snapkit.cli.demo_lab": ("snapkit.cli.commands.demo", "snapkit.cli.commands.lab"),
+    "snapkit.cli.diff_history": ("snapkit.cli.commands.diff", "snapkit.cli.commands.history"),
+    "snapkit.cli.recover_rebuild": ("snapkit.cli.commands.recover", "snapkit.cli.commands.rebuild"),
+    "snapkit.cli.report_case": ("snapkit.cli.commands.report", "snapkit.cli.commands.case"),
+    "snapkit.cli.save_serve": ("snapkit.cli.commands.save", "snapkit.cli.commands.serve"),
 }
 #: Modules of the library that earlier releases loaded together with others, so programs may use them without an import.
 DEFERRED = (

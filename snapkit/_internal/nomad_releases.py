@@ -12,7 +12,7 @@ KNOWN_SERIES = {*((0, minor) for minor in range(1, 13)), *((1, minor) for minor 
 NEWEST_FOR_RAISED_INDEX = (2, 0)
 
 #: The series whose clients show in a goroutine profile whether removed tasks still run. On others, a restore waits.
-#: Compare removeAlloc in Nomad's client/client.go, and client/gc.go, with `restore/clients/singleton_wait.py`.
+#: Compare removeAlloc in Nomad's client/client.go, and client/gc.go, with `restore/clients/wait_for_removed_tasks.py`.
 OLDEST_FOR_GOROUTINE_CHECK = (1, 3)
 NEWEST_FOR_GOROUTINE_CHECK = (2, 0)
 

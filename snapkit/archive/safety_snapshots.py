@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from snapkit._internal.formats import JOURNAL
-from snapkit.archive.locations import Location, shown
+from snapkit.archive.io.file_listing import Location, shown
 from snapkit.errors import SourceError
 
 MAX_JOURNAL_BYTES = 64 << 20

@@ -11,10 +11,10 @@ from typing import IO, Any
 from isal import isal_zlib
 
 from snapkit._internal.files import atomic
+from snapkit.archive.format.targz import go_header
+from snapkit.archive.io.pipes import in_background
+from snapkit.archive.io.spool import Spool
 from snapkit.archive.model import BLOCK, GZIP_WBITS, META, STATE, SUMS, created_milliseconds
-from snapkit.archive.pipes import in_background
-from snapkit.archive.spool import Spool
-from snapkit.archive.targz import go_header
 from snapkit.errors import ArchiveError
 
 

@@ -5,17 +5,19 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from datetime import datetime
+from functools import partial
+from typing import TYPE_CHECKING
 
-from snapkit._compat import with_old_arguments
+from snapkit._compat import moved_submodule, with_old_arguments
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.progress import with_progress
 from snapkit.archive import DEFAULT_LIMITS, Limits, Progress, Source
-from snapkit.archive.age_encryption import Identity
 from snapkit.archive.data_directory import find_data_directory
-from snapkit.checks import archive_file, references, state_bin, target_release  # noqa: F401 - they register checks
+from snapkit.archive.io.age_encryption import Identity
+from snapkit.checks.backup import archive_file, references, state_bin, target_release  # noqa: F401 - they register checks
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.registry import CHECKS, LEVELS, Check
-from snapkit.checks.snapshot_report import verify_snapshot
+from snapkit.checks.verify_file import verify_snapshot
 from snapkit.checks.verify_options import (
     TargetRelease,
     VerifyOptions,
@@ -106,7 +108,7 @@ def verify(
     path = local_path(src)
     checks_everything = levels == LEVELS and not state_only
     if checks_everything and path is not None and (directory := find_data_directory(path)):
-        from snapkit.checks.directory_report import verify_directory  # A file needs none of these checks.
+        from snapkit.checks.verify_data_directory import verify_directory  # A file needs none of these checks.
 
         return verify_directory(path, directory, options)
     return verify_snapshot(src, options)
@@ -120,3 +122,7 @@ def find_damage(report: Report) -> set[str]:
     errors = {finding.check for finding in report.finding_list if finding.severity == "error"}
     file_checks = (id for id, check in CHECKS.items() if check.level in ("archive", "framing"))
     return {id for id in file_checks if id in errors and not id.startswith("target.")}
+
+
+if not TYPE_CHECKING:  # A type checker that sees it accepts every name, also a misspelled one.
+    __getattr__ = partial(moved_submodule, __name__)

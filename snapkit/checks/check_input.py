@@ -13,7 +13,7 @@ from typing import Any
 
 from snapkit._internal.schema.types import BY_TABLE, record_type, type_name
 from snapkit.archive import Archive, created_time
-from snapkit.archive.records import TypeCount
+from snapkit.archive.format.records import TypeCount
 from snapkit.checks.decoding import Decoding
 from snapkit.snapshot import Meta, Snapshot
 from snapkit.snapshot.keyring import Keyring

@@ -43,8 +43,8 @@ from snapkit._internal.hash_chain import (
 )
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.time_units import SECOND
-from snapkit.archive.age_encryption import IDENTITY_ERRORS
 from snapkit.archive.data_directory import find_data_directory
+from snapkit.archive.io.age_encryption import IDENTITY_ERRORS
 from snapkit.archive.raft_snapshots import newest_copy
 from snapkit.checks import evidence_folder
 from snapkit.errors import SnapshotError, SourceError

@@ -24,7 +24,7 @@ Run: TypeAlias = "Callable[[CheckInput], Iterator[PlaceAndMessage | tuple[str, s
 Columns: TypeAlias = Mapping[str, Sequence[str]]
 
 REHEARSAL = "rehearsal"  # the level of checks that need a real server: restore/rehearse.py
-DIRECTORY = "directory"  # the level of the checks of a server's data directory: data_directory.py
+DIRECTORY = "directory"  # the level of the checks of a server's data directory: server/data_directory.py
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,9 +14,9 @@ from snapkit import archive
 from snapkit._internal.schema.codec import unpack
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.archive import Archive, Limits, Progress, Source
-from snapkit.archive.age_encryption import Identity
-from snapkit.archive.records import Framer
-from snapkit.archive.spool import Spool
+from snapkit.archive.format.records import Framer
+from snapkit.archive.io.age_encryption import Identity
+from snapkit.archive.io.spool import Spool
 from snapkit.checks.check_input import FramedState
 from snapkit.checks.decoding import Decoding
 from snapkit.checks.registry import CHECKS

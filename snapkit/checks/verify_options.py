@@ -14,7 +14,7 @@ from typing import NamedTuple
 from snapkit._internal.nomad_releases import KNOWN_SERIES
 from snapkit._internal.schema.types import releases
 from snapkit.archive import Limits, Progress, Source
-from snapkit.archive.age_encryption import Identity
+from snapkit.archive.io.age_encryption import Identity
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.registry import LEVELS
 from snapkit.checks.source_pass import OnRecords

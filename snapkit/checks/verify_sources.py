@@ -9,13 +9,13 @@ from pathlib import Path
 from snapkit._internal.shortening import listed_names
 from snapkit._internal.source_notes import mark_read, not_read
 from snapkit.archive import describe
-from snapkit.archive.backup_search import why_not_decrypted
-from snapkit.archive.locations import Location, has_backup_suffix
+from snapkit.archive.discovery.backups_beside_state import neighbours, own_state, states_in
+from snapkit.archive.discovery.find_backups import why_not_decrypted
+from snapkit.archive.discovery.skipped_backup_notes import note_beside_state
+from snapkit.archive.io.file_listing import Location, has_backup_suffix
 from snapkit.archive.model import NOT_READ
-from snapkit.archive.neighbours import neighbours, own_state, states_in
-from snapkit.archive.series_files import OnNote, backups_below, is_pattern, paths_matching
-from snapkit.archive.unread import note_beside_state
-from snapkit.checks.as_backup import as_backup
+from snapkit.archive.path_expansion import OnNote, backups_below, is_pattern, paths_matching
+from snapkit.checks.accept_wrapped_backup import as_backup
 from snapkit.errors import SourceError
 from snapkit.findings import Report, UnreadableSource
 

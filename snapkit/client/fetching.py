@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.remedies import remedy
 from snapkit._internal.urls import as_argument
-from snapkit.archive.age_encryption import Recipient
-from snapkit.archive.storage import describe, is_listable
+from snapkit.archive.io.age_encryption import Recipient
+from snapkit.archive.io.object_storage import describe, is_listable
 from snapkit.client.client import SNAPSHOT, Client
 from snapkit.errors import SourceError
 

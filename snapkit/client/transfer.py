@@ -17,12 +17,13 @@ from typing import IO, TYPE_CHECKING, Any, cast
 
 from snapkit import archive
 from snapkit._internal.files import HOW_TO_REPLACE
-from snapkit.archive import Archive, Progress, Source, age_encryption
-from snapkit.archive.age_encryption import Identity, Recipient
+from snapkit.archive import Archive, Progress, Source
+from snapkit.archive.format.records import Framer
+from snapkit.archive.io import age_encryption
+from snapkit.archive.io.age_encryption import Identity, Recipient
+from snapkit.archive.io.object_storage import HashingReader, NamedStream, is_forbidden, upload
+from snapkit.archive.io.pipes import Consumer
 from snapkit.archive.model import Sink
-from snapkit.archive.pipes import Consumer
-from snapkit.archive.records import Framer
-from snapkit.archive.storage import HashingReader, NamedStream, is_forbidden, upload
 from snapkit.client.cluster_errors import ClusterError, DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.client.connection import CHUNK, body_of
 from snapkit.errors import ArchiveError, LimitError, SnapshotError, SourceError, TargetExistsError

@@ -25,8 +25,9 @@ import msgspec
 
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS, is_utf8_error, parse_duration
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.access.authority import Identity, TokenExpiredError, TokenNotFoundError
-from snapkit.archive import Source, age_encryption, describe
+from snapkit.analysis.access.token_resolution import Identity, TokenExpiredError, TokenNotFoundError
+from snapkit.archive import Source, describe
+from snapkit.archive.io import age_encryption
 from snapkit.emulator.api.core import Api, ApiError, Request, Response, Server, Session
 from snapkit.emulator.api.operate import fail_nodes_except
 from snapkit.emulator.api.routing import find_route

@@ -21,10 +21,11 @@ from typing import IO, Any, cast
 from snapkit import archive
 from snapkit._internal.files import WINDOWS, closed_on_error, path_is_dir, pread, read_errors
 from snapkit._internal.time_units import MILLISECOND
-from snapkit.analysis.access.authority import Authority
-from snapkit.archive import Source, age_encryption
+from snapkit.analysis.access.token_resolution import Authority
+from snapkit.archive import Source
 from snapkit.archive.archive_notes import note_other_saves
-from snapkit.archive.layers import SeveralSaves
+from snapkit.archive.io import age_encryption
+from snapkit.archive.wrappers.kinds_and_size_limit import SeveralSaves
 from snapkit.checks import verify
 from snapkit.emulator.api import ApiError
 from snapkit.emulator.api.table import Cache

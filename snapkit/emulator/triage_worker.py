@@ -18,8 +18,9 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Protocol
 
-from snapkit.analysis.actions.discarded import describe_discarded, discarded
-from snapkit.archive import Source, age_encryption
+from snapkit.analysis.actions.discarded_backups import describe_discarded, discarded
+from snapkit.archive import Source
+from snapkit.archive.io import age_encryption
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.rule_files import load_rules

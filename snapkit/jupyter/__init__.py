@@ -1,5 +1,9 @@
 """Widgets and charts for Jupyter. Jupyter's packages are imported only when they are needed."""
 
+from functools import partial
+from typing import TYPE_CHECKING
+
+from snapkit._compat import moved_submodule
 from snapkit._internal.bundled import shared
 from snapkit.investigate.charts.chart import Chart
 from snapkit.investigate.charts.frames import bar_chart, growth_chart, timeline_chart
@@ -15,3 +19,7 @@ __all__ = [
     "shared",
     "timeline_chart",
 ]
+
+
+if not TYPE_CHECKING:  # A type checker that sees it accepts every name, also a misspelled one.
+    __getattr__ = partial(moved_submodule, __name__)

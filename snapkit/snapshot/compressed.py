@@ -16,8 +16,8 @@ from typing import IO, Any
 
 import cramjam
 
-from snapkit.archive.records import RecordOffsets
-from snapkit.archive.spool import Spool
+from snapkit.archive.format.records import RecordOffsets
+from snapkit.archive.io.spool import Spool
 from snapkit.errors import SnapshotError
 
 BLOCK = 1 << 19  # bytes of records that are compressed together

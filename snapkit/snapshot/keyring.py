@@ -22,7 +22,7 @@ from snapkit._internal.formats import BEFORE_KMS
 from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.codec import Buffer, text_field, unpack
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.snapshot.root_keys import (
+from snapkit.snapshot.wrapped_root_keys import (
     AEAD,
     SUFFIX,
     AlteredError,

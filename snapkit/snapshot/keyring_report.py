@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit.snapshot.key_uses import key_uses
 from snapkit.snapshot.keyring import Keyring, keyring_of
-from snapkit.snapshot.root_keys import IN_STATE, Material
+from snapkit.snapshot.wrapped_root_keys import IN_STATE, Material
 
 if TYPE_CHECKING:
     import pandas as pd

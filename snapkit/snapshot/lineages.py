@@ -17,7 +17,7 @@ from typing import TypeAlias
 
 from snapkit._internal.frozen_states import Save, outdated_paths
 from snapkit._internal.prefixes import common_prefix
-from snapkit.archive.path_shapes import CALENDAR_NAME
+from snapkit.archive.backup_name_patterns import CALENDAR_NAME
 
 #: Days, months, and the parts of a UUID that happen to have no digit.
 _NUMBERING = re.compile(rf"[a-f]{{4,}}|{CALENDAR_NAME}")

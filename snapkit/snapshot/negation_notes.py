@@ -11,7 +11,7 @@ from snapkit._internal.schema.credentials import MASKED
 from snapkit._internal.schema.types import TYPES, Type
 from snapkit.errors import NotInSnapshotError
 from snapkit.snapshot.condition_operators import FieldComparison
-from snapkit.snapshot.paths import locate, resolve
+from snapkit.snapshot.field_paths import locate, resolve
 
 if TYPE_CHECKING:
     import pandas as pd

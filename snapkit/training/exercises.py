@@ -19,7 +19,7 @@ import snapkit
 from snapkit._internal.schema.codec import unpack
 from snapkit._internal.schema.types import BY_BYTE
 from snapkit.errors import SnapshotError
-from snapkit.restore.planning.impact import Effect
+from snapkit.restore.planning.object_effects import Effect
 from snapkit.snapshot import Snapshot
 from snapkit.training.answers import Feedback, Name, Solution, file_name, judge_answer, name, only, record_name, text_of
 from snapkit.training.exercise_files import DAYS, shelf

@@ -3,7 +3,7 @@
 import pytest
 
 from snapkit._internal.progress import title_of
-from snapkit.archive.storage import describe, storage_errors
+from snapkit.archive.io.object_storage import describe, storage_errors
 from snapkit.errors import SourceError
 from tests.cli import run
 

@@ -14,9 +14,9 @@ import snapkit
 from snapkit._internal.raftlog.entries import COMMAND, Entry
 from snapkit._internal.raftlog.requests import REQUESTS
 from snapkit._internal.time_units import DAY
-from snapkit.checks.directory_log import malformed
-from snapkit.investigate.fleet.root_keys import keys_in
-from snapkit.restore.state import after_restore
+from snapkit.checks.server.raft_log import malformed
+from snapkit.investigate.fleet.missing_root_keys import keys_in
+from snapkit.restore.upload.after import compare_with_backup
 from tests.conftest import DATA, path_of
 from tests.support import forge, samples
 
@@ -70,7 +70,7 @@ def test_a_root_key_that_is_gone_after_a_restore(last_write: int, key_of_variabl
     backup = snapkit.open(samples.archive({"variables": variables, "root_keys": [{"KeyID": "old"}]}))
     indexes = [{"Key": "root_keys", "Value": last_write}]
     live = snapkit.open(samples.archive({"variables": variables, "indexes": indexes}))
-    findings = after_restore._check_objects(
+    findings = compare_with_backup._check_objects(
         snapkit.compare(backup, live), live, backup, datetime(2026, 1, 1, tzinfo=UTC)
     )
     assert [finding.check for finding in findings] == [check]

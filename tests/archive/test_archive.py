@@ -22,8 +22,8 @@ import pytest
 import snapkit
 from snapkit import archive as container
 from snapkit.archive import Limits
-from snapkit.archive.records import Framer
-from snapkit.archive.storage import GoneError, StorageError
+from snapkit.archive.format.records import Framer
+from snapkit.archive.io.object_storage import GoneError, StorageError
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError, as_sentence
 from tests.archive.small_state import STATE, read
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.archive import bundle_search
-from snapkit.archive.backup_search import find_backups
-from snapkit.archive.checksums import checksum_errors
-from snapkit.archive.locations import BackupAccess
+from snapkit.archive.backup_name_patterns import series_of
+from snapkit.archive.discovery import backups_deep_in_tar_zip
+from snapkit.archive.discovery.find_backups import find_backups
+from snapkit.archive.format.checksums import checksum_errors
+from snapkit.archive.io.file_listing import BackupAccess
 from snapkit.archive.model import GO_GZIP
-from snapkit.archive.path_shapes import series_of
 from snapkit.errors import ArchiveError, LimitError, SourceError
 from tests.cli import run
 from tests.investigate.fleet.series import START, written
@@ -71,14 +71,14 @@ def test_a_bundle_with_much_other_data_has_a_note(others, severities):
 @pytest.mark.essential
 @pytest.mark.parametrize("form", ["plain", "zip"])
 def test_the_error_states_the_limit_on_members(form, monkeypatch):
-    monkeypatch.setattr("snapkit.archive.targz.MAX_BUNDLE_MEMBERS", 100)
-    monkeypatch.setattr("snapkit.archive.unwrapping.MAX_BUNDLE_MEMBERS", 100)
+    monkeypatch.setattr("snapkit.archive.format.targz.MAX_BUNDLE_MEMBERS", 100)
+    monkeypatch.setattr("snapkit.archive.wrappers.unwrapping.MAX_BUNDLE_MEMBERS", 100)
     with pytest.raises(LimitError, match="more than 100 members"):
         snapkit.open(bundle(OTHERS["jobs"] | {"state": day(1)}, form))
 
 
 def test_only_a_likely_bundle_is_searched_to_its_end(tmp_path, monkeypatch):
-    monkeypatch.setattr(bundle_search, "QUICK_SEARCH", 100_000)
+    monkeypatch.setattr(backups_deep_in_tar_zip, "QUICK_SEARCH", 100_000)
     written(tmp_path, "stack-1.tgz", bundle({"state": day(1)}))
     for name in ("stack-2.tgz", "home.tgz"):
         written(tmp_path, name, bundle(OTHERS["dumps"] | {"state": day(2)}))
@@ -254,7 +254,7 @@ def test_the_newest_save_of_a_bundle_is_read_and_the_other_is_reported(second, i
 
 @pytest.mark.essential
 def test_a_search_keeps_only_a_small_zip_file_in_memory(tmp_path, monkeypatch):
-    monkeypatch.setattr(bundle_search, "QUICK_SEARCH_IF_SLOW", 10_000)
+    monkeypatch.setattr(backups_deep_in_tar_zip, "QUICK_SEARCH_IF_SLOW", 10_000)
     written(tmp_path, "1.snap", day(1))
     written(tmp_path, "home.zip.bz2", PACKINGS["bzip2"](bundle({"photo": NOISE[:20_000]}, "zip")))
     assert find_backups([str(tmp_path)], BackupAccess(b"")).headers[str(tmp_path / "home.zip.bz2")].is_partly_searched

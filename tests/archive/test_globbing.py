@@ -8,7 +8,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.records.one_cluster import backups_of_one_cluster
-from snapkit.archive.globbing import matching_paths
+from snapkit.archive.io.globbing import matching_paths
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, START, THERE, made, written
 from tests.support.packed_backups import GNUPG, day

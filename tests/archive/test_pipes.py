@@ -16,7 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from snapkit.archive.pipes import Consumer, WriterAbortedError, in_background, prefetch, stream_from
+from snapkit.archive.io.pipes import Consumer, WriterAbortedError, in_background, prefetch, stream_from
 
 LONG = os.urandom(1 << 20)  # larger than a pipe and its buffers
 

@@ -9,7 +9,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from snapkit.archive import DEFAULT_LIMITS, Limits
-from snapkit.archive.records import Framer
+from snapkit.archive.format.records import Framer
 from snapkit.errors import LimitError, RecordError, SnapshotError
 from tests.support import forge
 from tests.support.msgpack_trees import TREES

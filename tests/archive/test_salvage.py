@@ -19,7 +19,7 @@ import pytest
 from snapkit import archive as container
 from snapkit._internal.schema.types import BY_BYTE, STREAM_ORDER
 from snapkit.archive import Archive, Limits
-from snapkit.archive.records import Framer
+from snapkit.archive.format.records import Framer
 from snapkit.archive.salvage import LostRange, Salvage, salvage
 from snapkit.archive.salvage.scanner import Scanner
 from snapkit.errors import ArchiveError, LimitError, RecordError, SnapshotError, SourceError
@@ -438,7 +438,7 @@ def test_a_salvage_stops_at_a_decompression_bomb() -> None:
 
 @pytest.mark.essential
 def test_a_wrapper_is_removed_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("snapkit.archive.spool.IN_MEMORY", 0)
+    monkeypatch.setattr("snapkit.archive.io.spool.IN_MEMORY", 0)
     monkeypatch.delattr("tempfile.TemporaryFile")
     assert salvaged(b"\r\n" + STATE[:-1])[1].records == 49
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.archive import spool
-from snapkit.archive.spool import Spool
+from snapkit.archive.io import spool
+from snapkit.archive.io.spool import Spool
 from snapkit.errors import LimitError, SnapshotError
 from tests.conftest import path_of
 

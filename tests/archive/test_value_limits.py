@@ -6,9 +6,9 @@ import random
 import pytest
 
 import snapkit
-from snapkit.archive.records import Framer
-from snapkit.archive.storage import NamedStream
-from snapkit.archive.value_limits import ValueCount, count_values
+from snapkit.archive.format.records import Framer
+from snapkit.archive.format.value_limits import ValueCount, count_values
+from snapkit.archive.io.object_storage import NamedStream
 from snapkit.client.transfer import check_archive
 from snapkit.errors import LimitError
 from tests.cli import run
@@ -94,7 +94,7 @@ def test_few_encrypted_variables_are_counted(monkeypatch):
     noise = random.Random(0)
     state = EMPTY_MAP + b"".join(b"\x16\x81\xa4Data\xda\x03\xe8" + noise.randbytes(1000) for _ in range(4000))
     counted = []
-    monkeypatch.setattr("snapkit.archive.records.count_values", lambda *_: counted.append(1) or ValueCount())
+    monkeypatch.setattr("snapkit.archive.format.records.count_values", lambda *_: counted.append(1) or ValueCount())
     framer = Framer()
     framer.write(state)
     framer.close()

@@ -7,8 +7,8 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 
 import snapkit
+from snapkit.archive.io.object_storage import REQUEST_BYTES, open_remote
 from snapkit.archive.source import PeekedStream
-from snapkit.archive.storage import REQUEST_BYTES, open_remote
 from snapkit.errors import SourceError
 from tests.conftest import path_of
 

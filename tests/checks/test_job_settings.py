@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.checks.job_settings import REJECTED, RETIRED
+from snapkit.checks.backup.retired_job_settings import REJECTED, RETIRED
 from tests.reported_jobs import VAULT
 from tests.support import samples
 

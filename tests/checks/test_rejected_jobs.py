@@ -3,7 +3,7 @@
 import pytest
 
 import snapkit
-from snapkit.checks.job_settings import REJECTED, retired_settings
+from snapkit.checks.backup.retired_job_settings import REJECTED, retired_settings
 from snapkit.restore.objects.job_validation import validate_jobs
 from snapkit.snapshot.release import parse
 from tests.cli import output_of

@@ -182,7 +182,7 @@ def test_without_duckdb_the_error_says_how_to_install_it(
 
 
 def test_help_does_not_import_pandas() -> None:
-    code = "import sys, snapkit.cli.fleet; print('pandas' in sys.modules, 'distributed' in sys.modules)"
+    code = "import sys, snapkit.cli.commands.fleet; print('pandas' in sys.modules, 'distributed' in sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], env=environment(), capture_output=True, text=True, check=True)
     assert done.stdout == "False False\n"
 

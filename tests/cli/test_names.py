@@ -2,7 +2,7 @@
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.spreadsheets import sanitize_cell
-from snapkit.archive.other_files import quoted
+from snapkit.archive.wrappers.not_a_snapshot import quoted
 from tests.cli import output_of, run
 from tests.conftest import path_of
 

@@ -47,7 +47,7 @@ def test_an_alarm_that_nobody_has_read_is_repeated(closed_pipe):
 
 
 def test_following_a_log_ends(closed_pipe):
-    with mock.patch("snapkit.cli.log.paused", side_effect=AssertionError("it waits for new entries")):
+    with mock.patch("snapkit.cli.commands.log.paused", side_effect=AssertionError("it waits for new entries")):
         assert run("log", shared("data") / "who-did-it/server", "--follow", stdout=closed_pipe).status == 0
 
 

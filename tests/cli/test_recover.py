@@ -200,7 +200,7 @@ def test_to_writes_files_for_the_nomad_command(tmp_path: Path) -> None:
 
 
 def test_a_terminal_gets_the_notes_apart_from_the_commands(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("snapkit.cli.recover.sys", Mock(**{"stdout.isatty.return_value": True}))
+    monkeypatch.setattr("snapkit.cli.commands.recover.sys", Mock(**{"stdout.isatty.return_value": True}))
     notes, commands = output_of("recover", "--to", tmp_path, THURSDAY, *LOST).split("Run these commands next:\n")
     assert "nomad job plan" in notes
     assert "outdated" in notes

@@ -52,7 +52,7 @@ def test_the_servers_decide_even_if_the_accident_has_deleted_everything(tmp_path
     night(tmp_path, 2, {})
     night(tmp_path, 3, {"web": 60}, "b", "2")
     night(tmp_path, 4, {"web": 70}, "c", "1")
-    monkeypatch.setattr("snapkit.restore.backup_choice.live_server_ids", lambda client: frozenset("a"))
+    monkeypatch.setattr("snapkit.restore.newest_backup_of_cluster.live_server_ids", lambda client: frozenset("a"))
     with live(RELEASES / "3.snap"):
         ran = run("recover", tmp_path, "jobs/shop/web", "--dry-run", "--json")
     assert (Path(json.loads(ran.out)["Source"]).name, "warning" in ran.err) == ("1.snap", False)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from snapkit.cli.search_arguments import files_and_text
+from snapkit.cli.commands.search_arguments import files_and_text
 from snapkit.errors import SnapshotError
 from tests.conftest import DATA, path_of
 

@@ -182,7 +182,7 @@ def test_an_io_error_names_the_output():
 
 
 def test_a_full_temporary_directory_is_named():
-    with mock.patch("snapkit.archive.spool.IN_MEMORY", 0), mock.patch("tempfile.TemporaryFile", side_effect=FULL):
+    with mock.patch("snapkit.archive.io.spool.IN_MEMORY", 0), mock.patch("tempfile.TemporaryFile", side_effect=FULL):
         assert "TMPDIR" in failed(run("show", MONDAY, "jobs"))
 
 
@@ -201,8 +201,8 @@ def test_a_store_on_a_full_disk_hides_neither_the_metrics_nor_the_skipped_prunin
     shutil.copytree(shared("data") / "nightly/outage", "backups")
     before = set(Path("backups").iterdir())
     with (
-        mock.patch("snapkit.investigate.fleet.writer.Writer.open", side_effect=FULL),
-        mock.patch("snapkit.investigate.fleet.check_result.FleetCheck.remember", side_effect=FULL),
+        mock.patch("snapkit.investigate.fleet.store_writer.Writer.open", side_effect=FULL),
+        mock.patch("snapkit.investigate.fleet.nightly_check_output.FleetCheck.remember", side_effect=FULL),
     ):
         ran = run("fleet", "check", "backups", "--store", "s", "--keep", "last=1", "--prune", "--metrics", "m.prom")
     assert (ran.status, set(Path("backups").iterdir())) == (2, before)

@@ -16,7 +16,7 @@ import pytest
 
 import snapkit
 import snapkit.checks
-from snapkit.cli import verify as verify_command
+from snapkit.cli.commands import verify as verify_command
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.findings import Finding, Report, UnreadableSource
 from snapkit.restore.rehearse import Rehearsal

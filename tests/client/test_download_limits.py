@@ -3,8 +3,8 @@
 import pytest
 
 import snapkit
+from snapkit.archive.format.records import Framer
 from snapkit.archive.model import DEFAULT_LIMITS
-from snapkit.archive.records import Framer
 from snapkit.errors import LimitError, RecordError
 from tests.cli import failed, run
 from tests.client.raw import http, listening

@@ -21,8 +21,8 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.archive import spool
-from snapkit.archive.age_encryption import IdentityMissingError, RecipientError, WrongIdentityError
+from snapkit.archive.io import spool
+from snapkit.archive.io.age_encryption import IdentityMissingError, RecipientError, WrongIdentityError
 from snapkit.client import connection
 from snapkit.client.client import DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.emulator.server import Faults

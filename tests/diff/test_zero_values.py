@@ -3,7 +3,7 @@
 import pytest
 
 import snapkit
-from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.object_effects import effects
 from tests.cli import run
 from tests.conftest import path_of
 from tests.support import samples

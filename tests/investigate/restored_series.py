@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import snapkit
-from snapkit.analysis.actions.discarded import discarded
+from snapkit.analysis.actions.discarded_backups import discarded
 
 
 def discarded_names(files):

@@ -13,11 +13,11 @@ import pytest
 
 import snapkit
 from snapkit.errors import SnapshotError
-from snapkit.jupyter.browser import Browser, TableBrowser
-from snapkit.jupyter.changes import ChangesBrowser
-from snapkit.jupyter.events import TimelineBrowser
-from snapkit.jupyter.explorer import SnapshotBrowser
-from snapkit.jupyter.findings import ReportBrowser
+from snapkit.jupyter.base_browser import Browser, TableBrowser
+from snapkit.jupyter.changes_browser import ChangesBrowser
+from snapkit.jupyter.snapshot_browser import SnapshotBrowser
+from snapkit.jupyter.timeline_browser import TimelineBrowser
+from snapkit.jupyter.verify_browser import ReportBrowser
 
 from ..conftest import path_of
 

@@ -15,8 +15,8 @@ import snapkit
 from snapkit import training
 from snapkit._internal.schema.codec import pack, unpack
 from snapkit.jupyter import wizard as wizard_module
-from snapkit.jupyter.changes import BACKWARDS, NO_VERSION
-from snapkit.jupyter.recovery import version_before
+from snapkit.jupyter.changes_browser import BACKWARDS, NO_VERSION
+from snapkit.jupyter.recover_button import version_before
 from tests._internal.raftlog.disks import unpacked
 from tests.conftest import path_of
 from tests.support import agents, damage

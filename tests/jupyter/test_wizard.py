@@ -16,7 +16,7 @@ from snapkit._internal.display.html import AMBER, GREEN, RED
 from snapkit.client.connection import PermissionDeniedError, ServerError
 from snapkit.emulator.server import ServedCluster
 from snapkit.jupyter.wizard import RestoreWizard
-from snapkit.restore.clients.running_jobs import State, Workloads
+from snapkit.restore.clients.job_watch_result import State, Workloads
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome
 

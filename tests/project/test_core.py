@@ -46,7 +46,7 @@ def test_the_manual_and_both_help_texts_have_the_same_definition() -> None:
 
 def test_the_core_commands_are_those_of_the_contract_and_the_manual() -> None:
     commands = set(ORDER["Core commands"])
-    modules = {f"cli.{module}" for module, names in SUBCOMMANDS.items() if commands.intersection(names)}
+    modules = {f"cli.commands.{module}" for module, names in SUBCOMMANDS.items() if commands.intersection(names)}
     assert modules == {name for name in SOURCES if name.startswith("cli.")}
     [listed] = re.findall(r"Its commands are ([^.]+)\.", DESIGN)
     assert set(re.findall(r"`(\w+)`", listed)) == commands

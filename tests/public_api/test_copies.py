@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.archive.backup_search import backups_in
+from snapkit.archive.discovery.find_backups import backups_in
 from snapkit.investigate.fleet.catalog import LeftOutWarning
-from snapkit.jupyter.browser import neighbours
+from snapkit.jupyter.base_browser import neighbours
 from snapkit.restore.objects.sources import CopyWarning
 from tests.cli import output_of, run
 from tests.conftest import DATA

@@ -23,7 +23,8 @@ from fsspec.implementations.memory import MemoryFileSystem
 
 import snapkit
 from snapkit.analysis.log import server_log
-from snapkit.archive import reading, subdirectories
+from snapkit.archive import reading
+from snapkit.archive.discovery import backups_in_subdirectories
 from snapkit.archive.model import Archive
 from snapkit.snapshot.series_arguments import SeriesWarning
 from tests.cli import run
@@ -321,7 +322,7 @@ def test_the_note_precedes_an_error_that_rests_on_a_part():
 
 def test_a_subdirectory_that_is_too_large_is_named(monkeypatch):
     days("d/1.snap", "d/old/2.snap", "d/old/3.snap")
-    monkeypatch.setattr(subdirectories, "MAX_ENTRIES", 1)
+    monkeypatch.setattr(backups_in_subdirectories, "MAX_ENTRIES", 1)
     assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old. ")
 
 
@@ -363,7 +364,7 @@ def test_verify_ends_with_the_unpacked_snapshots_that_lie_deeper(paths):
 def test_copies_of_the_keystore_get_no_note(backup):
     days(backup)
     folder = backup.rpartition("/")[0]
-    keys = [f"{folder}/keystore/{night}/root.nks.json" for night in range(subdirectories.MAX_ENTRIES)]
+    keys = [f"{folder}/keystore/{night}/root.nks.json" for night in range(backups_in_subdirectories.MAX_ENTRIES)]
     for key in (*keys, f"{folder}/keystore-2026-11-09/root.nks.json"):
         with fsspec.open(key, "wb") as file:
             file.write(b"{}")
@@ -389,7 +390,7 @@ def test_few_of_the_other_files_are_opened_and_each_once_for_the_note(paths, mon
         Path(f"d/other-{number % 4}").mkdir(exist_ok=True)
         Path(f"d/other-{number % 4}/{number}.other").touch()
     opened, open_ = [], os.open
-    monkeypatch.setattr(subdirectories, "MAX_ENTRIES", 25)
+    monkeypatch.setattr(backups_in_subdirectories, "MAX_ENTRIES", 25)
     monkeypatch.setattr(os, "open", lambda path, *args, **options: opened.append(path) or open_(path, *args, **options))
     assert "d/other-" in "".join(notes_of_command("inspect FORM", ["d"]))
     others = [str(path) for path in opened if str(path).endswith(".other")]

@@ -13,7 +13,7 @@ import pandas as pd
 import pytest
 
 import snapkit
-from snapkit.archive.series_files import backups_below
+from snapkit.archive.path_expansion import backups_below
 from snapkit.snapshot.series_arguments import SeriesWarning, list_series
 from tests.cli import run
 from tests.conftest import DATA

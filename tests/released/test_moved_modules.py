@@ -38,6 +38,7 @@ def test_an_old_path_has_the_same_objects():
     [
         ("demo_lab learn", "demo:demo demo:STEPS lab:lab lab:_reset"),
         ("diff_history investigate", "diff:diff history:history"),
+        ("read", "export:export inspect:inspect overview:overview search:search sizes:sizes"),
         ("recover_rebuild recovery", "recover:recover recover:ACTIONS rebuild:rebuild"),
         ("report_case pages", "report:report report:KEY case:case"),
         ("save_serve cluster", "save:save serve:serve"),
@@ -47,7 +48,7 @@ def test_a_split_module_has_the_names_of_both_parts(paths, names):
     for path in paths.split():
         old = import_module(f"snapkit.cli.{path}")
         for name in names.split():
-            assert getattr(old, name.partition(":")[2]) is resolve_name(f"snapkit.cli.{name}")
+            assert getattr(old, name.partition(":")[2]) is resolve_name(f"snapkit.cli.commands.{name}")
 
 
 def test_an_old_pickle_finds_its_class():
@@ -70,7 +71,7 @@ def test_a_path_that_never_existed_is_not_found():
         "assert snapkit.Catalog is snapkit.fleet.catalog.Catalog",
         "assert snapkit.triage is snapkit.analysis.triage.triage",
         "from snapkit.cli.save_serve import *; assert save is not serve",
-        "from snapkit.runbooks import backups; assert backups is snapkit.restore.backup_choice",
+        "from snapkit.runbooks import backups; assert backups is snapkit.restore.newest_backup_of_cluster",
         "snapkit.open; snapkit.archive.salvage.Salvage",
         "snapkit.Client; assert snapkit.snapshot.Snapshot is snapkit.Snapshot",
         "assert snapkit.jupyter.bar_chart is snapkit.bar_chart",

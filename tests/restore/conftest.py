@@ -10,7 +10,7 @@ import pytest
 
 from snapkit._internal.remedies import advice_for
 from snapkit.emulator.server import ServedCluster
-from snapkit.restore.clients import singleton_wait
+from snapkit.restore.clients import wait_for_removed_tasks
 from snapkit.restore.journal import Journal
 from tests.restore.mock_cluster import MockCluster, SimulatedDatetime, simulate_clock
 from tests.restore.recovery import Recovery
@@ -46,8 +46,8 @@ def small(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[SmallRuns
 @pytest.fixture
 def recovery(tmp_path, monkeypatch):
     simulate_clock(monkeypatch)
-    monkeypatch.setattr(singleton_wait, "goroutine_profile", MockCluster.goroutine_profile)
-    monkeypatch.setattr("snapkit.restore.state.removed_allocations.datetime", SimulatedDatetime)
+    monkeypatch.setattr(wait_for_removed_tasks, "goroutine_profile", MockCluster.goroutine_profile)
+    monkeypatch.setattr("snapkit.restore.upload.after.removed_allocations.datetime", SimulatedDatetime)
     monkeypatch.setattr("snapkit.restore.journal.datetime", SimulatedDatetime)
     with Journal(tmp_path / "j", new=True) as journal, ExitStack() as stack, advice_for("command"):
         journal.write("begin", "done")

@@ -13,8 +13,8 @@ from datetime import datetime
 import snapkit
 from snapkit.client.client import ApiResponse, Client
 from snapkit.client.cluster_errors import ClusterTimeoutError, ServerError
-from snapkit.restore.clients.job_goals import Goals, JobGoal
-from snapkit.restore.clients.singleton_wait import COLLECTING, COLLECTOR
+from snapkit.restore.clients.desired_counts import Goals, JobGoal
+from snapkit.restore.clients.wait_for_removed_tasks import COLLECTING, COLLECTOR
 from tests.support import samples
 
 ADDRESS = "192.0.2.1"

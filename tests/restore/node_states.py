@@ -3,8 +3,8 @@
 from pathlib import Path
 
 import snapkit
-from snapkit.restore.planning.node_effects import job_effects
-from snapkit.restore.planning.node_findings import node_findings
+from snapkit.restore.planning.job_effect_findings import node_findings
+from snapkit.restore.planning.job_effect_prediction import job_effects
 from tests.support import samples
 
 WRITTEN = {"CreateIndex": 1, "ModifyIndex": 1}

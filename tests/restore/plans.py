@@ -5,12 +5,12 @@ from html import unescape
 import snapkit
 from snapkit.findings import Report
 from snapkit.restore.planning import preflight
-from snapkit.restore.planning.impact import effects
-from snapkit.restore.planning.node_effects import job_effects
-from snapkit.restore.planning.node_findings import node_findings
+from snapkit.restore.planning.job_effect_findings import node_findings
+from snapkit.restore.planning.job_effect_prediction import job_effects
+from snapkit.restore.planning.object_effects import effects
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_screen import plan_screen
-from snapkit.runbooks.plan_details import screen_details
+from snapkit.runbooks.steps.restore.plan_details import screen_details
 from snapkit.runbooks.verdict import Verdict
 
 ARCHIVE = {"source": "/b/night.snap", "sha256": "0", "id": "", "index": 1, "created": None, "cluster_id": "c" * 8}

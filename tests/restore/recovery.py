@@ -9,18 +9,18 @@ from snapkit.findings import Report
 from snapkit.restore import procedure
 from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_watch import JobWatch
+from snapkit.restore.clients.orphaned_allocations import running_elsewhere
 from snapkit.restore.clients.repair import Repairer
-from snapkit.restore.clients.singleton_wait import NewerTasks
-from snapkit.restore.clients.unreachable import running_elsewhere
+from snapkit.restore.clients.wait_for_removed_tasks import NewerTasks
 from snapkit.restore.dialog import Dialog
 from snapkit.restore.options import Options
 from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.screens.outcome_screen import outcome_screen
-from snapkit.restore.screens.step_list import StepList
-from snapkit.restore.state import client_status
-from snapkit.restore.state.check_result import CheckResult
-from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.screens.outcome_steps import StepList
+from snapkit.restore.upload.after import clients_out_of_sync
+from snapkit.restore.upload.check_result import CheckResult
+from snapkit.restore.upload.session import RestoreSession
 from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster
 from tests.restore.node_states import alloc, job
@@ -107,7 +107,7 @@ class Recovery:
             others = [probe.node for probe in results if probe.result == "not probed"]
             self.journal.write("probe", "done", obeying=accepting, ignoring=ignoring, not_probed=others)
             checked = replace(checked, probes=results)
-        checked = checked.with_findings(client_status.advice_to_restart(session))
+        checked = checked.with_findings(clients_out_of_sync.advice_to_restart(session))
         if session.dialog.offers_restart:
             checked = procedure.offer_repair(session, checked)
         elif probes is not None:

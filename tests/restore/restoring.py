@@ -18,7 +18,7 @@ from snapkit.emulator.server import Faults, ServedCluster
 from snapkit.findings import Report
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome, Plan, apply, plan, resume
-from snapkit.restore.state.after_restore import check_cluster
+from snapkit.restore.upload.after.compare_with_backup import check_cluster
 from snapkit.snapshot import open_snapshot
 from tests.conftest import path_of
 from tests.support import damage

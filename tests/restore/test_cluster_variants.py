@@ -16,7 +16,7 @@ from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
 from snapkit.findings import Finding, Report
 from snapkit.restore.restore import apply, plan, preflight, rollback
-from snapkit.restore.state.after_restore import check_cluster
+from snapkit.restore.upload.after.compare_with_backup import check_cluster
 from tests.client.raw import Raw, http
 from tests.conftest import ROOT, path_of
 from tests.restore.restoring import FRIDAY, THURSDAY, build_archive, check

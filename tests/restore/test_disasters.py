@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.restore.clients.job_goals import Goals
+from snapkit.restore.clients.desired_counts import Goals
 from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.journal import read
 from snapkit.restore.restore import Plan, PlanChangedError, plan, preflight

@@ -7,7 +7,7 @@ import pytest
 import snapkit
 from snapkit.jupyter.wizard import RestoreWizard
 from snapkit.restore.clients import client_probe
-from snapkit.restore.sticky.markers import uses_saved_directory
+from snapkit.restore.sticky_disks.markers import uses_saved_directory
 from tests.restore.restoring import FRIDAY, THURSDAY, check, errors, failing, found, late
 from tests.support.failed_requests import NO_LEADER, fail_requests
 
@@ -33,7 +33,7 @@ def clients(runs, monkeypatch):
     monkeypatch.setattr(client_probe, "_run_probe", probe)
     monkeypatch.setattr(client_probe, "_why_no_probe", obstacle)
     monkeypatch.setattr(client_probe, "wait_for_connections", lambda *_: clients.silent)
-    monkeypatch.setattr("snapkit.restore.state.client_status.is_served_snapshot", lambda _: False)
+    monkeypatch.setattr("snapkit.restore.upload.after.clients_out_of_sync.is_served_snapshot", lambda _: False)
     return clients
 
 
@@ -88,7 +88,7 @@ def test_the_rollback_of_an_interrupted_restore_saves_or_says_that_it_did_not(ru
     with pytest.raises(KeyboardInterrupt):
         runs.apply(client=failing(runs, KeyboardInterrupt(), swaps=True))
     monkeypatch.setattr(
-        "snapkit.restore.state.rollback.refuse_empty_state",  # the last step before the save
+        "snapkit.restore.upload.before.confirm_rollback.refuse_empty_state",  # the last step before the save
         lambda *_: fail_requests(monkeypatch, SAVE, times=failures),
     )
     outcome = runs.resume(rollback=True)

@@ -9,9 +9,9 @@ import pytest
 import snapkit
 from snapkit.restore.dialog import Dialog, NotebookDialog
 from snapkit.restore.journal import Journal
-from snapkit.restore.planning.node_effects import DATA_LOST
+from snapkit.restore.planning.job_effect_prediction import DATA_LOST
 from snapkit.restore.restore import PreflightError
-from snapkit.restore.sticky.script import StickyScript
+from snapkit.restore.sticky_disks.script import StickyScript
 from tests.cli import run
 from tests.conftest import ROOT
 from tests.restore.restoring import client_of
@@ -75,7 +75,7 @@ def test_a_person_who_gives_the_disks_up_is_not_sent_to_the_nodes(client):
         assert {"save data", "put data back"}.isdisjoint(step.kind for step in outcome.next_steps)
 
 
-@pytest.mark.parametrize("where", ["restore.state.planned_restore.plan_from", "client.client.Client.restore"])
+@pytest.mark.parametrize("where", ["restore.upload.before.confirm_plan.plan_from", "client.client.Client.restore"])
 def test_a_resume_keeps_the_check_that_the_prompt_promised(client, where):
     leave_files(client, ".v2.tsv")
     with mock.patch(f"snapkit.{where}", side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):

@@ -10,7 +10,7 @@ import pytest
 
 import snapkit
 from snapkit.restore import procedure
-from snapkit.runbooks import lost_jobs
+from snapkit.runbooks.steps.servers import lost_jobs
 from snapkit.runbooks.verdict import StepFailedError
 from tests._internal.raftlog.disks import raft_db
 from tests.cli import run

@@ -6,11 +6,11 @@ from unittest import mock
 import pytest
 import typer
 
-from snapkit.cli.restore_dialog import TerminalDialog, ask, ask_for_id
+from snapkit.cli.commands.restore_dialog import TerminalDialog, ask, ask_for_id
 from snapkit.restore import procedure
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.options import Options
-from snapkit.restore.state.interrupted import find_interrupted, was_prompted
+from snapkit.restore.upload.before.interrupted_restores import find_interrupted, was_prompted
 
 
 def interrupt(runs, **options):
@@ -27,7 +27,9 @@ def test_only_the_latest_restore_of_these_servers_counts_as_interrupted(runs):
     new.with_name("events.jsonl").write_text("[1]\n")
     interrupt(runs)
     assert find_interrupted(runs.client, new).journal == runs.journal
-    with mock.patch("snapkit.restore.state.interrupted.live_server_ids", return_value=frozenset(["other"])):
+    with mock.patch(
+        "snapkit.restore.upload.before.interrupted_restores.live_server_ids", return_value=frozenset(["other"])
+    ):
         assert find_interrupted(runs.client, new) is None
     runs.apply(journal=new, allow_changes=True)
     assert find_interrupted(runs.client, new) is None

@@ -10,7 +10,7 @@ from snapkit._internal import progress
 from snapkit.client.cluster_errors import ServerError
 from snapkit.restore.recover import recover
 from snapkit.restore.restore import plan
-from snapkit.restore.state import after_restore
+from snapkit.restore.upload.after import compare_with_backup
 from tests.restore.restoring import THURSDAY, client_of
 from tests.runbooks.responses import responding
 from tests.support import samples
@@ -81,5 +81,5 @@ def test_the_keyring_is_read_once_for_all_variables_that_cannot_be_decrypted(mon
     monkeypatch.setattr(snapkit.Snapshot, "keyring", lambda snapshot: reads.append(snapshot) or keyring(snapshot))
     variables = [{"Namespace": "default", "Path": path, "KeyID": "k"} for path in ("a", "b", "twice", "twice")]
     with snapkit.open(samples.archive({"variables": variables})) as snapshot:
-        findings = list(after_restore._check_variables(client, snapshot, snapshot))
+        findings = list(compare_with_backup._check_variables(client, snapshot, snapshot))
     assert (len(findings), len(reads)) == (4, 1)

@@ -40,7 +40,7 @@ def confirm_at_prompt(client, monkeypatch, meanwhile=lambda: None):
         meanwhile()
         return client.address
 
-    monkeypatch.setattr("snapkit.cli.recover.prompt", answer)
+    monkeypatch.setattr("snapkit.cli.commands.recover.prompt", answer)
     return run("recover", THURSDAY, JOB, VARIABLE, "--overwrite", is_terminal=True)
 
 

@@ -156,7 +156,7 @@ def test_decrypted_content_goes_only_to_the_directory_in_memory(
     server.assert_not_called()
 
     monkeypatch.setattr("snapkit.restore.rehearse.memory_folder", lambda room: tmp_path)
-    monkeypatch.setattr("snapkit.archive.spool.IN_MEMORY", 0)
+    monkeypatch.setattr("snapkit.archive.io.spool.IN_MEMORY", 0)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))  # every use of TMPDIR fails
     assert rehearse(sealed, identity=str(identity)) == []
     assert (server.call_args.kwargs["parent"], server.__exit__.call_count) == (tmp_path, 1)

@@ -50,7 +50,7 @@ def client(operator, monkeypatch):
 @pytest.fixture
 def prompts(monkeypatch):
     asked = []
-    monkeypatch.setattr("snapkit.runbooks.read_parameters.is_attended", lambda: True)
+    monkeypatch.setattr("snapkit.runbooks.engine.read_parameters.is_attended", lambda: True)
     for module in ("runbook", "lock_out.steps"):
         monkeypatch.setattr(f"snapkit.runbooks.{module}.ask", lambda text: asked.append(" ".join(text.split())) or "")
     return asked

@@ -9,7 +9,7 @@ import pytest
 
 import snapkit
 from snapkit.errors import SourceError
-from snapkit.runbooks.restore_steps import newest_journal
+from snapkit.runbooks.steps.restore.final_steps import newest_journal
 from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import THURSDAY
 

@@ -16,8 +16,8 @@ import pytest
 import snapkit
 from snapkit import Client, SnapshotError
 from snapkit.emulator.server import ServedCluster
-from snapkit.restore.backup_choice import filter_by_cluster, newest_first
 from snapkit.restore.journal import read
+from snapkit.restore.newest_backup_of_cluster import filter_by_cluster, newest_first
 from snapkit.restore.planning.confirmation import confirms
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
 from tests.conftest import path_of
@@ -150,7 +150,7 @@ def test_prompts_ask_for_the_token_once_and_the_record_has_the_confirmation(
 ) -> None:
     secrets = [cluster.token]
     monkeypatch.delenv("NOMAD_TOKEN")
-    monkeypatch.setattr("snapkit.runbooks.inputs.in_notebook", lambda: True)
+    monkeypatch.setattr("snapkit.runbooks.engine.prompts.in_notebook", lambda: True)
     monkeypatch.setattr("getpass.getpass", lambda _: secrets.pop())
     monkeypatch.setattr("builtins.input", lambda _: CONFIRM)
     parameters = {"address": cluster.address, "backup": THURSDAY}

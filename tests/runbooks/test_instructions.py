@@ -41,7 +41,7 @@ def test_advice_to_change_a_parameter_says_to_run_all_cells():
     for cells in NOTEBOOKS.values():
         for cell in cells:
             texts += cell.source.splitlines()
-    for path in [*ROOT.glob("snapkit/runbooks/**/*.py"), ROOT / "snapkit/restore/backup_choice.py"]:
+    for path in [*ROOT.glob("snapkit/runbooks/**/*.py"), ROOT / "snapkit/restore/newest_backup_of_cluster.py"]:
         nodes = list(ast.walk(ast.parse(path.read_text("utf-8"))))
         parts = {part for node in nodes if isinstance(node, ast.JoinedStr) for part in node.values}
         docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}

@@ -7,7 +7,7 @@ import pytest
 
 import snapkit
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.runbooks.live_servers import gossip_members, health_reports, raft_servers
+from snapkit.runbooks.steps.live_servers import gossip_members, health_reports, raft_servers
 from snapkit.runbooks.verdict import StepFailedError
 from tests.runbooks.responses import responding
 from tests.support.ports import closed_address

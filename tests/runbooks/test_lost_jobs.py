@@ -8,8 +8,8 @@ import pytest
 
 import snapkit
 from snapkit.client.cluster_errors import ClusterTimeoutError
-from snapkit.runbooks import lost_jobs
-from snapkit.runbooks.backup_comparison import BackupComparison
+from snapkit.runbooks.steps.servers import lost_jobs
+from snapkit.runbooks.steps.servers.backup_comparison import BackupComparison
 from snapkit.runbooks.verdict import StepFailedError
 from tests._internal.raftlog.disks import damaged_disk
 from tests.restore.mock_cluster import MockCluster, simulate_clock

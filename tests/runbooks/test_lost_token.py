@@ -12,9 +12,9 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.client.cluster_errors import PermissionDeniedError, ServerError
-from snapkit.runbooks.bootstrap_reset import REMOVE_RESET_FILE
-from snapkit.runbooks.leak_step import _find_token
-from snapkit.runbooks.tokens import has_management_rights
+from snapkit.runbooks.engine.tokens_in_backup import has_management_rights
+from snapkit.runbooks.steps.lost_token.bootstrap_reset import REMOVE_RESET_FILE
+from snapkit.runbooks.steps.lost_token.rotation_step import _find_token
 from snapkit.runbooks.verdict import Code, StepFailedError, Table
 from tests.restore.restoring import CONFIRM, THURSDAY
 from tests.runbooks.running import RELEASED, plain_commands, run_cells, shell

@@ -11,7 +11,7 @@ import pytest
 import snapkit
 from snapkit._internal.model.servers import RaftServer
 from snapkit.restore import recover
-from snapkit.runbooks import live_servers
+from snapkit.runbooks.steps import live_servers
 from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import CONFIRM, THURSDAY
 
@@ -107,7 +107,9 @@ def test_a_later_step_notices_another_restore_although_writes_have_raised_the_in
     run = planned_rollback(client)
     run.roll_back()
     client.restore("tuesday.snap")
-    monkeypatch.setattr("snapkit.runbooks.upload_step.table_indexes", lambda _: run._progress.table_indexes)
+    monkeypatch.setattr(
+        "snapkit.runbooks.steps.restore.upload_step.table_indexes", lambda _: run._progress.table_indexes
+    )
     with pytest.raises(StepFailedError, match="not in the expected state"):
         run.restart_jobs()
 

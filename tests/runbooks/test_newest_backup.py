@@ -9,8 +9,8 @@ import pyrage
 import pytest
 
 import snapkit
-from snapkit.archive.backup_names import BackupNames
-from snapkit.runbooks.backup_comparison import compare_with_backups
+from snapkit.archive.discovery.unreadable_files import BackupNames
+from snapkit.runbooks.steps.servers.backup_comparison import compare_with_backups
 from snapkit.runbooks.verdict import StepFailedError
 from tests.cli import run
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY

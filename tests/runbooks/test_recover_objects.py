@@ -13,7 +13,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.client.cluster_errors import PermissionDeniedError
-from snapkit.runbooks.suggestion import objects_line
+from snapkit.runbooks.steps.suggested_objects import objects_line
 from snapkit.runbooks.verdict import Code, StepFailedError
 from tests import cli
 from tests.conftest import path_of
@@ -77,7 +77,7 @@ def pasted(line):
 
 @pytest.mark.parametrize(("is_attended", "label"), [(True, "ACTION NEEDED"), (False, "FAILED")])
 def test_without_objects_the_plan_stops_with_a_line_that_recovers_them(client, is_attended, label, monkeypatch):
-    monkeypatch.setattr("snapkit.runbooks.step_runner.is_attended", lambda: is_attended)
+    monkeypatch.setattr("snapkit.runbooks.engine.step_runner.is_attended", lambda: is_attended)
     client.delete("/v1/job/web", namespace="shop", purge="true")
     run = chosen(client, FRIDAY)
     run.list_missing()

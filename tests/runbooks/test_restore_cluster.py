@@ -19,12 +19,12 @@ from snapkit._internal.raftlog.continuity import RAISED_INDEX
 from snapkit.emulator.server import ServedCluster
 from snapkit.restore import procedure
 from snapkit.restore.clients.client_probe import Probed
-from snapkit.restore.clients.job_goals import JobCount
-from snapkit.restore.clients.running_jobs import OperatorStep
+from snapkit.restore.clients.desired_counts import JobCount
+from snapkit.restore.clients.job_watch_result import OperatorStep
 from snapkit.restore.journal import read
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.state import raised_index
-from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
+from snapkit.restore.sticky_disks.disk_list import DiskRecord, SavedDisk
+from snapkit.restore.upload.before import raised_index
 from snapkit.runbooks.verdict import Code, StepFailedError
 from tests.conftest import path_of
 from tests.investigate.fleet.series import HERE, THERE, made
@@ -243,7 +243,9 @@ def test_reserved_ports_do_not_keep_the_run_open(
 
 def test_the_summary_names_the_saved_disks(cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     saved = DiskRecord((SavedDisk("shop", "db.g[0]", "w1", "0a300bd6"),))
-    monkeypatch.setattr("snapkit.restore.sticky.tracking._current_record", lambda s: s.record_disks(saved) or saved)
+    monkeypatch.setattr(
+        "snapkit.restore.sticky_disks.tracking._current_record", lambda s: s.record_disks(saved) or saved
+    )
     run = planned(cluster)
     run.restore()
     assert "`0a300bd6.keep` on w1" in run.finish().todo[-1]

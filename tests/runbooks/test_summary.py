@@ -12,9 +12,9 @@ import snapkit
 from snapkit._internal.display.html import AMBER
 from snapkit.emulator.cluster import Faults
 from snapkit.emulator.server import ServedCluster
-from snapkit.runbooks.practice import delete
-from snapkit.runbooks.step_runner import step_failure
-from snapkit.runbooks.summary import Goal, summarize
+from snapkit.runbooks.engine.practice_incident import delete
+from snapkit.runbooks.engine.step_runner import step_failure
+from snapkit.runbooks.engine.summary import Goal, summarize
 from snapkit.runbooks.verdict import StepFailedError, Verdict
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import RUNBOOKS, run_cells
@@ -35,7 +35,7 @@ def shown(monkeypatch: pytest.MonkeyPatch) -> list[Verdict]:
     """What a notebook would display before a cell ends."""
     verdicts = []
     monkeypatch.setattr("snapkit.runbooks.runbook.show", verdicts.append)
-    monkeypatch.setattr("snapkit.runbooks.step_runner.show", verdicts.append)
+    monkeypatch.setattr("snapkit.runbooks.engine.step_runner.show", verdicts.append)
     return verdicts
 
 
@@ -172,7 +172,7 @@ def test_a_notebook_shows_only_the_answer_in_bold() -> None:
 
 @pytest.mark.parametrize("is_attended", [True, False])
 def test_a_reason_is_repeated_unless_a_person_has_it_on_the_screen(is_attended, monkeypatch) -> None:
-    monkeypatch.setattr("snapkit.runbooks.step_runner.is_attended", lambda: is_attended)
+    monkeypatch.setattr("snapkit.runbooks.engine.step_runner.is_attended", lambda: is_attended)
     error = step_failure("Plan", Verdict("failed", "No backup."))
     assert "No backup." in str(error)
     assert ("No backup." in error._render_traceback_()[0]) != is_attended

@@ -47,7 +47,7 @@ def execute(monkeypatch):
         return variables.get("run")
 
     ipython = SimpleNamespace(get_ipython=lambda: SimpleNamespace(user_ns=variables))
-    monkeypatch.setattr("snapkit.runbooks.mode.sys", SimpleNamespace(modules={"IPython": ipython}))
+    monkeypatch.setattr("snapkit.runbooks.engine.real_or_practice.sys", SimpleNamespace(modules={"IPython": ipython}))
     monkeypatch.setattr(Connection, "exchange", stop)
     monkeypatch.setenv("NOMAD_TOKEN", "made-up")
     return execute

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 import snapkit
-from snapkit.restore.backup_choice import doubt_about_servers, newest_first
+from snapkit.restore.newest_backup_of_cluster import doubt_about_servers, newest_first
 from tests import cli
 from tests._internal.raftlog.disks import unpacked
 from tests.restore.accidents import RELEASES, live, night
@@ -48,8 +48,8 @@ def test_recover_warns_again_at_the_prompt(folder, monkeypatch):
     with live(RELEASES / "3.snap") as client:
         assert WARNING in json.loads(cli.run("recover", folder, VARIABLE, "--dry-run", "--json").out)["Notes"][0]
         assert WARNING not in cli.run("recover", folder / "drill-old.snap", VARIABLE, "--dry-run").err
-        monkeypatch.setattr("snapkit.cli.recover.sys", Mock())
-        monkeypatch.setattr("snapkit.cli.recover.prompt", lambda _: client.address)
+        monkeypatch.setattr("snapkit.cli.commands.recover.sys", Mock())
+        monkeypatch.setattr("snapkit.cli.commands.recover.prompt", lambda _: client.address)
         ran = cli.run("recover", folder, VARIABLE)
     assert (ran.status, ran.err.count(WARNING)) == (0, 2)
 

@@ -17,7 +17,7 @@ from packaging.specifiers import SpecifierSet
 import snapkit
 from snapkit import archive as container
 from snapkit._internal.schema.types import BY_TABLE, type_name
-from snapkit.archive.records import Framer
+from snapkit.archive.format.records import Framer
 from tests.conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, oracle, path_of, with_oracle
 
 Open = Callable[[str], snapkit.Snapshot]

@@ -295,7 +295,9 @@ def test_a_command(
     words: tuple[str, ...], known: dict[str, list[object]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("snapkit.cli.log.time", mock.Mock(sleep=mock.Mock(side_effect=SystemExit)))  # for --follow
+    monkeypatch.setattr(
+        "snapkit.cli.commands.log.time", mock.Mock(sleep=mock.Mock(side_effect=SystemExit))
+    )  # for --follow
     given = arguments(COMMANDS[words], known)
     statuses = set()
 

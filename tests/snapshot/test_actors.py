@@ -10,7 +10,12 @@ import pytest
 import snapkit
 from snapkit.analysis.access.who import who_did
 from snapkit.errors import SnapshotError
-from snapkit.snapshot.actors import ActorReference, job_registrations, node_drains, references_from_alloc_copies
+from snapkit.snapshot.recorded_tokens import (
+    ActorReference,
+    job_registrations,
+    node_drains,
+    references_from_alloc_copies,
+)
 from tests.conftest import path_of
 from tests.support import samples
 

@@ -17,7 +17,7 @@ from snapkit._internal.display.dataframe import STR
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.snapshot.condition_operators import ConditionError, _compile_re2
 from snapkit.snapshot.conditions import parse_condition
-from snapkit.snapshot.paths import select
+from snapkit.snapshot.field_paths import select
 from tests.support import samples
 
 RECORD: Mapping[str, Any] = {

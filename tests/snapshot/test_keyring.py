@@ -21,7 +21,7 @@ from snapkit.errors import SnapshotError, SourceError
 from snapkit.snapshot.edit import edited
 from snapkit.snapshot.key_uses import key_uses
 from snapkit.snapshot.keyring import ExternalKeyError, Keyring, MissingKeyError
-from snapkit.snapshot.root_keys import AlteredError, KeyringError, WrongKeyError, intact_key_in_file
+from snapkit.snapshot.wrapped_root_keys import AlteredError, KeyringError, WrongKeyError, intact_key_in_file
 from tests.conftest import ARCHIVES, DATA, ORACLES, path_of
 from tests.support import samples
 

@@ -16,8 +16,8 @@ import snapkit
 from snapkit._internal.schema.codec import Leaf, decompress_payload, text, unpack, walk
 from snapkit._internal.schema.types import ANY, Type, record_type
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
-from snapkit.snapshot import patterns
 from snapkit.snapshot import search as module
+from snapkit.snapshot import search_patterns as patterns
 from snapkit.snapshot.record_keys import part_of_key
 from tests.conftest import ARCHIVES, path_of
 from tests.support import forge, samples

@@ -25,7 +25,7 @@ import snapkit
 from snapkit._internal.schema.types import BY_TABLE, SECRETS, TYPES, Type, fields
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.snapshot.export import export
-from snapkit.snapshot.extract import Extractor
+from snapkit.snapshot.fleet_store_tables import Extractor
 from snapkit.snapshot.secrets import masker
 from tests.conftest import ARCHIVES, ROOT, path_of
 from tests.snapshot import leaking

@@ -10,7 +10,7 @@ import pytest
 
 import snapkit
 from snapkit import archive
-from snapkit.archive.spool import Spool
+from snapkit.archive.io.spool import Spool
 from snapkit.errors import SnapshotError
 from snapkit.investigate.report.handout import handout
 from snapkit.snapshot import compressed, enter_series, series
@@ -103,7 +103,7 @@ def test_a_state_that_must_stay_in_memory_is_compressed_there(monkeypatch):
 @pytest.mark.essential
 def test_a_state_that_must_stay_in_memory_is_expanded_there(monkeypatch):
     make_large(monkeypatch)
-    monkeypatch.setattr("snapkit.archive.spool.IN_MEMORY", 0)
+    monkeypatch.setattr("snapkit.archive.io.spool.IN_MEMORY", 0)
     monkeypatch.delattr(tempfile, "TemporaryFile")
     with ExitStack() as stack:
         first, *_ = enter_series(stack, WEEK[:3], spill=False)

@@ -272,7 +272,7 @@ def test_a_complete_state_with_suspect_records_proves_nothing(open_: Open, tmp_p
 
 @pytest.mark.essential
 def test_an_intact_source_stays_masked_and_in_memory(open_: Open, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("snapkit.archive.spool.IN_MEMORY", 0)
+    monkeypatch.setattr("snapkit.archive.io.spool.IN_MEMORY", 0)
     monkeypatch.delattr("tempfile.TemporaryFile")
     state = forge.state(forge.record(0, {"ID": "n", "SecretID": "hunter2"}))
     assert "hunter2" not in str(open_(forge.archive(state), salvage=True, spill=False).get("nodes", "n"))

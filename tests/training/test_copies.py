@@ -17,10 +17,10 @@ from snapkit._internal.procedures import PROCEDURES, RESTART_AGENT, START_EMPTY_
 from snapkit.checks.registry import CHECKS
 from snapkit.restore import messages
 from snapkit.restore.clients.operator_steps import drain_caveat, restart_step
-from snapkit.runbooks.bootstrap_reset import reset_instructions
+from snapkit.runbooks.steps.lost_token.bootstrap_reset import reset_instructions
 from snapkit.runbooks.verdict import StepFailedError, Table, numbered
-from snapkit.training.game_day.copies import CHOICES, passages, write_copies
 from snapkit.training.game_day.instructions import Round
+from snapkit.training.game_day.runbook_copies import CHOICES, passages, write_copies
 from tests.runbooks.running import RUNBOOKS
 from tests.support.ports import free_port
 from tests.support.shells import paste

@@ -14,7 +14,7 @@ import pandas as pd
 import pytest
 
 import snapkit
-from snapkit.archive import spool
+from snapkit.archive.io import spool
 from tests.cli import failed, output_of, run
 from tests.conftest import DATA, RAFT_DIRECTORIES
 from tests.golden.transcripts import STORIES, record

@@ -13,7 +13,7 @@ from snapkit._compat.adapters.backups import created, series
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.schema.types import BY_TABLE, fields
-from snapkit.investigate.fleet.backup import Backup
+from snapkit.investigate.fleet.backup_metadata import Backup
 from snapkit.investigate.fleet.catalog import Catalog
 
 # A step is a jump if it is at least this large, this share of the table, and this many times the median step.

@@ -14,10 +14,10 @@ import pandas as pd
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.time_units import MILLISECOND
-from snapkit.investigate.fleet.backup import Backup, created_at
+from snapkit.investigate.fleet.backup_metadata import Backup, created_at
 from snapkit.investigate.fleet.catalog import Catalog
-from snapkit.investigate.fleet.check import check_backups
 from snapkit.investigate.fleet.gaps import MAX_TIMES, parse_interval
+from snapkit.investigate.fleet.nightly_check import check_backups
 from snapkit.investigate.fleet.retention import Keep, parse_rule, reasons
 from snapkit.investigate.fleet.retention_decisions import Decision, decide
 from snapkit.investigate.fleet.schedule import MIN_GAP, RECENT_INTERVALS, usual_interval

@@ -11,9 +11,9 @@ from snapkit._compat.adapters import anomalies as anomaly_finder
 from snapkit._compat.adapters import backups as views
 from snapkit._compat.adapters import records
 from snapkit._internal.typed_times import moment_of
-from snapkit.cli import who
 from snapkit.cli.app import App
-from snapkit.cli.fleet import Backups, Store, Workers, catalog_of
+from snapkit.cli.commands import who
+from snapkit.cli.commands.fleet import Backups, Store, Workers, catalog_of
 from snapkit.cli.inputs import opened_pair
 from snapkit.cli.options import File, Identity, Json, Limit, Now, Tables, option
 from snapkit.cli.tables import show_frame

@@ -19,9 +19,9 @@ from snapkit._compat.adapters.backups import (
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
 from snapkit.findings import SEVERITIES, Report
-from snapkit.investigate.fleet.backup import Backup, created_at
-from snapkit.investigate.fleet.check_result import FleetCheck
+from snapkit.investigate.fleet.backup_metadata import Backup, created_at
 from snapkit.investigate.fleet.cluster_backups import Cluster
+from snapkit.investigate.fleet.nightly_check_output import FleetCheck
 from snapkit.snapshot.export import records
 
 OLD_VERDICTS = ("ok", "error", "unknown", "unread")  # `unknown` was for backups that were not verified

@@ -16,15 +16,15 @@ from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.workers import run as run_in_workers
 from snapkit.archive import Progress
-from snapkit.archive.locations import Location
+from snapkit.archive.io.file_listing import Location
 from snapkit.errors import SnapshotError
-from snapkit.investigate.fleet.backup import Backup
+from snapkit.investigate.fleet.backup_metadata import Backup
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.growth import By, Measure, chart_data
 from snapkit.investigate.fleet.history import History, _full_key
 from snapkit.investigate.fleet.schema import require_table
 from snapkit.snapshot import Snapshot, open_snapshot
-from snapkit.snapshot.extract import EXTRACTED
+from snapkit.snapshot.fleet_store_tables import EXTRACTED
 
 CHANGES = {"existed": "there", "deleted": "gone"}  # how a state began -> its name in the first release
 

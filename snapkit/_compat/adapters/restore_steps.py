@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from snapkit.runbooks.restore_cluster import RestoreCluster
-from snapkit.runbooks.restore_progress import RestoreProgress
 from snapkit.runbooks.runbook import Runbook
+from snapkit.runbooks.steps.restore.restore_progress import RestoreProgress
+from snapkit.runbooks.steps.restore.upload_step import secrets_in, token_sources
 from snapkit.runbooks.undo_restore import UndoRestore
-from snapkit.runbooks.upload_step import secrets_in, token_sources
 from snapkit.runbooks.verdict import Verdict
 
 

@@ -116,7 +116,7 @@ def label(text: str, colour: str = "") -> str:
 
 
 def time_element(when: datetime) -> str:
-    """Return a UTC time as HTML. A script may add the reader's local time (jupyter/front.js, the viewer)."""
+    """Return a UTC time as HTML. A script may add the reader's local time (jupyter/static/front.js, the viewer)."""
     shown = f"{format_time(when)} UTC"
     return f'<time datetime="{format_iso(when)}" style="white-space:nowrap">{shown}</time>'
 

@@ -9,7 +9,7 @@ from typing import NamedTuple, TypeAlias
 Run: TypeAlias = tuple[int, int]  # the first and the last index of consecutive entries
 MAX_LISTED = 5  # gaps listed in a message
 #: A raised index is at least the time in milliseconds. No cluster gets there by writing: see
-#: restore/state/raised_index.py.
+#: restore/upload/before/raised_index.py.
 RAISED_INDEX = 10**12
 MIN_RAISE = 10**6  # for a backup whose index is ahead of the clock
 

@@ -7,9 +7,9 @@ from typing import Any, NamedTuple
 
 from snapkit._internal.display.text import joined
 from snapkit.analysis.access.acl import ANONYMOUS, Acl
+from snapkit.analysis.access.holder_permissions import Access
 from snapkit.analysis.access.holders import Holder
 from snapkit.analysis.access.permission_changes import PermissionChange, compare_acls
-from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.access.who import RightChange, compared_subjects, policies_of, right_differences
 from snapkit.snapshot import Snapshot
 

@@ -17,7 +17,7 @@ from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit.analysis.access.acl import Acl, Grants, matches, split_name
 from snapkit.analysis.access.grant import Grant, Target, objects_named
 from snapkit.analysis.access.overlaps import Budget, PatternIndex, TooComplexError, overlap, widest
-from snapkit.analysis.access.rules import DENY, parse_rules
+from snapkit.analysis.access.policy_parser import DENY, parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT
 from snapkit.errors import SnapshotError
 

@@ -16,11 +16,11 @@ from snapkit._internal.display.text import key_text
 from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS, Buffer, split_map
 from snapkit.analysis.access.acl import Acl
+from snapkit.analysis.access.holder_permissions import Access
 from snapkit.analysis.access.holders import Holder
-from snapkit.analysis.access.permissions import Access
 from snapkit.analysis.records.packed import Key, json_of
 from snapkit.archive import Source
-from snapkit.archive.age_encryption import Identity
+from snapkit.archive.io.age_encryption import Identity
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot, enter_snapshot, opens_snapshots
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from snapkit.analysis.access.permissions import OWN_VARIABLES
+from snapkit.analysis.access.holder_permissions import OWN_VARIABLES
 from snapkit.analysis.access.possible_actors import PossibleActor
 from snapkit.analysis.access.scopes import RequiredPermission, required_right
 

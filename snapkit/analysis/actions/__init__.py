@@ -5,13 +5,17 @@ is one action, with the number of evaluations and allocations that followed. A R
 of each action. Without one, snapshots still bound the time. `snapkit.analysis.actions.ledger` finds the actions.
 """
 
+from functools import partial
+from typing import TYPE_CHECKING
+
+from snapkit._compat import moved_submodule
 from snapkit._internal.raftlog.verbs import BY_NOMAD
-from snapkit.analysis.actions.details import SAME_CONTENT, Describer, mask_of, resembles
+from snapkit.analysis.actions.action_table import actions, find_actions, find_actions_between, frame_of
+from snapkit.analysis.actions.detail_for_rules import SAME_CONTENT, Describer, mask_of, resembles
 from snapkit.analysis.actions.display import ActionFormatter, ActionText
-from snapkit.analysis.actions.listing import actions, find_actions, find_actions_between, frame_of
 from snapkit.analysis.actions.objects import ACL_TABLES, Action
 from snapkit.analysis.actions.sentences import action_clause, author_phrase, object_name
-from snapkit.analysis.actions.summaries import author_of, describe_actions, name_of, names_of_tokens, summary
+from snapkit.analysis.actions.summary_for_rules import author_of, describe_actions, name_of, names_of_tokens, summary
 from snapkit.analysis.actions.times import ActionTimes, time_text
 from snapkit.analysis.records.changed_fields import content_of
 
@@ -41,3 +45,7 @@ __all__ = [
     "summary",
     "time_text",
 ]
+
+
+if not TYPE_CHECKING:  # A type checker that sees it accepts every name, also a misspelled one.
+    __getattr__ = partial(moved_submodule, __name__)

@@ -12,7 +12,7 @@ from snapkit.analysis.actions.objects import Action, as_replicated
 from snapkit.analysis.actions.periods import indexes_around
 from snapkit.analysis.log import Log, LogWrite
 from snapkit.analysis.log.authors import sender_of
-from snapkit.analysis.log.versions import requested_scaling
+from snapkit.analysis.log.written_objects import requested_scaling
 from snapkit.analysis.records.packed import Key, index_of, replicates_acls
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.ids import RUN, job_of_run

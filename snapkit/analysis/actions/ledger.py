@@ -16,7 +16,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.actions.discarded import discarded
+from snapkit.analysis.actions.discarded_backups import discarded
 from snapkit.analysis.actions.from_log import collections_only_in_log
 from snapkit.analysis.actions.jobs import JobActions
 from snapkit.analysis.actions.merge import with_log

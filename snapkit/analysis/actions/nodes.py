@@ -27,7 +27,7 @@ from snapkit.analysis.records.field_diff import certainly_equal
 from snapkit.analysis.records.node_fields import AVAILABILITY, is_configured
 from snapkit.analysis.records.packed import Key, index_of, number, time_of
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.actors import ActorReference, node_drains
+from snapkit.snapshot.recorded_tokens import ActorReference, node_drains
 
 if TYPE_CHECKING:
     from snapkit.analysis.log import Log

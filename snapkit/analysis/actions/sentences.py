@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from snapkit._internal.display.text import joined, key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pick
-from snapkit.analysis.actions.details import rewrites_same_permissions
+from snapkit.analysis.actions.detail_for_rules import rewrites_same_permissions
 from snapkit.analysis.actions.objects import Action
-from snapkit.analysis.actions.summaries import is_by_nomad, name_of
+from snapkit.analysis.actions.summary_for_rules import is_by_nomad, name_of
 from snapkit.analysis.records.field_labels import kind_of
 from snapkit.analysis.records.packed import index_of
 

@@ -21,7 +21,7 @@ from snapkit._internal.model.volumes import CsiVolume
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.placement import Placement
-from snapkit.analysis.health.reasons import clock_time
+from snapkit.analysis.health.reason_text import clock_time
 from snapkit.analysis.health.resources import Resources
 from snapkit.snapshot import Snapshot
 

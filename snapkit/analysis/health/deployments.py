@@ -18,8 +18,8 @@ from snapkit.analysis.health.desired_allocations import Slot, current_deployment
 from snapkit.analysis.health.exit_reasons import quoted
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
-from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
-from snapkit.analysis.health.tasks import failure_of, last_start, located
+from snapkit.analysis.health.reason_text import clock_time, reason, waiting_time
+from snapkit.analysis.health.task_failures import failure_of, last_start, located
 
 GRACE = MINUTE  # the time after a deadline in which Nomad ends the deployment
 FORGOTTEN = DAY  # the time after which a canary that waits for its promotion needs attention

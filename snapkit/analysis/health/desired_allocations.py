@@ -22,8 +22,8 @@ from snapkit.analysis.health.csi_claims import blocking_claim
 from snapkit.analysis.health.drains import stopped_by
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.placement import why_ineligible
-from snapkit.analysis.health.reasons import clock_time, reason
-from snapkit.analysis.health.tasks import (
+from snapkit.analysis.health.reason_text import clock_time, reason
+from snapkit.analysis.health.task_failures import (
     failure,
     failure_count,
     failure_of,

@@ -15,7 +15,7 @@ from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.model.nodes import DrainMetadata, DrainStrategy, Node
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
-from snapkit.analysis.health.reasons import clock_time
+from snapkit.analysis.health.reason_text import clock_time
 
 #: The DesiredDescription of an allocation after a drain, but also after `nomad alloc stop`.
 _MIGRATED = ("alloc is being migrated", "alloc not needed as node is tainted")

@@ -19,7 +19,7 @@ from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.health.cluster_health import ClusterHealth, NodeHealth, Workload, ranked
 from snapkit.analysis.health.job_states import STATES, JobHealth
-from snapkit.analysis.health.tasks import failure
+from snapkit.analysis.health.task_failures import failure
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot, opens_snapshots
 

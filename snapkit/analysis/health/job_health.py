@@ -26,8 +26,8 @@ from snapkit.analysis.health.inconsistencies import (
     unscheduled_version,
 )
 from snapkit.analysis.health.job_states import NOT_FINE, JobHealth
-from snapkit.analysis.health.notes import restart_note, rollback_note
-from snapkit.analysis.health.reasons import reason
+from snapkit.analysis.health.reason_text import reason
+from snapkit.analysis.health.restart_and_revert_notes import restart_note, rollback_note
 
 __getattr__ = with_moved_names(__name__)
 

@@ -20,7 +20,7 @@ from snapkit._internal.time_units import MINUTE, SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.job_states import JobHealth
-from snapkit.analysis.health.reasons import clock_time, reason, waiting_time
+from snapkit.analysis.health.reason_text import clock_time, reason, waiting_time
 from snapkit.errors import as_sentence
 
 GRACE = MINUTE  # the time in which a new run needs no allocation yet

@@ -16,7 +16,7 @@ from snapkit._internal.files import open_regular, path_exists, path_is_dir, path
 from snapkit._internal.raftlog.boltdb import BoltFile
 from snapkit._internal.raftlog.entries import Entry, LogScan
 from snapkit._internal.raftlog.requests import RequestType, fields_of, request_type_of
-from snapkit.analysis.log.versions import DELETIONS, ObjectWrite, objects_of
+from snapkit.analysis.log.written_objects import DELETIONS, ObjectWrite, objects_of
 from snapkit.archive import copies
 from snapkit.archive.data_directory import DataDirectory
 from snapkit.errors import SnapshotError

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.raftlog.entries import Entry
 from snapkit.analysis.log.authors import Author
-from snapkit.analysis.log.versions import REJECTED, ObjectWrite
+from snapkit.analysis.log.written_objects import REJECTED, ObjectWrite
 
 
 class LogWrite(NamedTuple):

@@ -11,12 +11,12 @@ from snapkit._internal.raftlog.requests import REQUEST, fields_of, request_type_
 from snapkit._internal.schema.codec import Buffer, Mask, unpack, walk
 from snapkit._internal.source_notes import not_read
 from snapkit.analysis.log.server_log import Log
-from snapkit.analysis.log.versions import request_json
+from snapkit.analysis.log.written_objects import request_json
 from snapkit.archive import copies
 from snapkit.errors import RecordError
 from snapkit.snapshot.keyring import VariableReader
-from snapkit.snapshot.patterns import PAYLOAD, Query
 from snapkit.snapshot.search import Hit, hit_context, hits_in_variable
+from snapkit.snapshot.search_patterns import PAYLOAD, Query
 
 TABLE = "log"
 #: Finds the values that may be compressed, URL-encoded or encrypted. Their bytes don't show a hit.

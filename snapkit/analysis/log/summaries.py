@@ -15,7 +15,7 @@ from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl_lines import COVERED_FIELDS, acl_lines, policy_notes
 from snapkit.analysis.log.authors import Authors
 from snapkit.analysis.log.log_write import LogWrite
-from snapkit.analysis.log.versions import ObjectWrite, requested_scaling
+from snapkit.analysis.log.written_objects import ObjectWrite, requested_scaling
 from snapkit.analysis.records.changed_fields import changes_of, describe_changes, noun
 from snapkit.analysis.records.field_labels import change_lines, kind_of
 from snapkit.errors import SnapshotError

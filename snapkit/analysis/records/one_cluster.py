@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Protocol
 
 from snapkit.archive import describe
-from snapkit.archive.backup_search import Found, choose_backups
-from snapkit.archive.locations import BackupAccess, Location
+from snapkit.archive.discovery.find_backups import Found, choose_backups
+from snapkit.archive.io.file_listing import BackupAccess, Location
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.cluster_identity import server_ids

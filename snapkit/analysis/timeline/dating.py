@@ -19,7 +19,7 @@ from snapkit._internal.schema.codec import pick, text_field
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.actions import Action, ActionFormatter, ActionText, Describer, author_of, names_of_tokens, summary
 from snapkit.analysis.actions.clock import NAT, Clock, times
-from snapkit.analysis.actions.discarded import enter_kept_series
+from snapkit.analysis.actions.discarded_backups import enter_kept_series
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster

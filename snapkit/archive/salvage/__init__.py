@@ -16,8 +16,9 @@ from typing import Any
 
 from snapkit._internal.files import path_exists, path_is_dir
 from snapkit._internal.schema.codec import is_map
-from snapkit.archive import unwrapping
-from snapkit.archive.checksums import listed_hashes
+from snapkit.archive.directory_as_source import find_raft_snapshot
+from snapkit.archive.format.checksums import listed_hashes
+from snapkit.archive.io.spool import Spool
 from snapkit.archive.model import (
     BLOCK,
     CHUNK,
@@ -31,8 +32,6 @@ from snapkit.archive.model import (
     Sink,
     parse_meta,
 )
-from snapkit.archive.plain_snapshots import is_plain
-from snapkit.archive.raft_directory import find_raft_snapshot
 from snapkit.archive.raft_snapshots import read_sums
 from snapkit.archive.salvage.damaged_container import DamagedState, from_archive, from_state
 from snapkit.archive.salvage.damaged_gzip import deflate_begin
@@ -40,7 +39,8 @@ from snapkit.archive.salvage.proof import find_intact
 from snapkit.archive.salvage.result import LostRange, Salvage, lost_ranges
 from snapkit.archive.salvage.scanner import RecordRun, Scanner, count_records
 from snapkit.archive.source import RereadableSource
-from snapkit.archive.spool import Spool
+from snapkit.archive.wrappers import unwrapping
+from snapkit.archive.wrappers.plain_snapshots import is_plain
 from snapkit.errors import ArchiveError, RecordError, SnapshotError
 
 __all__ = ["LostRange", "Salvage", "salvage"]

@@ -12,10 +12,10 @@ from typing import Any
 
 import fastcrc
 
+from snapkit.archive.io.spool import Spool
 from snapkit.archive.model import CHUNK, META, STATE, Limits
 from snapkit.archive.salvage.damaged_gzip import InflatedStream, inflate
 from snapkit.archive.salvage.damaged_tar import MemberSpan, read_tar
-from snapkit.archive.spool import Spool
 from snapkit.errors import RecordError
 
 

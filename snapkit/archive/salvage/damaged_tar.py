@@ -7,8 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from snapkit.archive.format.targz import TarReader
 from snapkit.archive.model import BLOCK, DEFAULT_LIMITS, META, STATE, STATE_HEADER, SUMS, Limits, parse_meta
-from snapkit.archive.targz import TarReader
 from snapkit.errors import ArchiveError, LimitError
 
 MAX_SEARCH = 1 << 20  # bytes to search for the next header after a damaged one

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from snapkit._compat import with_old_attributes
 from snapkit._internal.schema.codec import unpack
 from snapkit._internal.schema.types import BY_BYTE, BY_TABLE, STREAM_ORDER, index_row, record_type
-from snapkit.archive.records import TypeCount
+from snapkit.archive.format.records import TypeCount
 from snapkit.archive.salvage.damaged_container import DamagedState
 from snapkit.archive.salvage.scanner import RecordRun
 from snapkit.errors import RecordError

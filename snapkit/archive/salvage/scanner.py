@@ -10,10 +10,10 @@ from typing import Literal
 
 import msgpack
 
+from snapkit.archive.format.records import RecordOffsets
+from snapkit.archive.format.value_limits import count_values
 from snapkit.archive.model import STATE, Limits
-from snapkit.archive.records import RecordOffsets
 from snapkit.archive.salvage.plausible import is_plausible, is_plausible_prefix, record_start_pattern
-from snapkit.archive.value_limits import count_values
 from snapkit.errors import LimitError
 
 READ_BYTES = 1024  # bytes fed to msgpack at once

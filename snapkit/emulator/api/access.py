@@ -27,7 +27,7 @@ from snapkit.emulator.api.table import Row
 from snapkit.emulator.go import zero_struct
 from snapkit.errors import SnapshotError
 from snapkit.snapshot.keyring import Keyring
-from snapkit.snapshot.root_keys import KeyringError
+from snapkit.snapshot.wrapped_root_keys import KeyringError
 
 # -- namespaces, variables, root keys
 

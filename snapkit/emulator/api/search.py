@@ -14,7 +14,7 @@ from itertools import islice
 
 from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.analysis.access.acl import Acl
-from snapkit.analysis.access.rules import DENY
+from snapkit.analysis.access.policy_parser import DENY
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, query_meta, route
 from snapkit.emulator.api.table import Row
 

@@ -19,12 +19,12 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from snapkit._internal.schema.codec import go_duration, parse_duration, to_json
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields
 from snapkit._internal.time_units import DAY
-from snapkit.analysis.access.rules import RulesError, parse_rules
+from snapkit.analysis.access.policy_parser import RulesError, parse_rules
 from snapkit.emulator.api.access import decrypt, redact_auth_method, variable_stub
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, route
 from snapkit.emulator.go import go_json, multierror
 from snapkit.snapshot.keyring import Keyring
-from snapkit.snapshot.root_keys import KeyringError
+from snapkit.snapshot.wrapped_root_keys import KeyringError
 
 _VARIABLE_PATH = re.compile("[a-zA-Z0-9-_~/]{1,128}")
 _NAME = re.compile("[a-zA-Z0-9-]{1,128}")

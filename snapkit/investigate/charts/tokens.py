@@ -13,7 +13,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import counted, told_apart
 from snapkit._internal.raftlog.verbs import with_object
 from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, find_actions_between, name_of, names_of_tokens
-from snapkit.analysis.actions.discarded import KeptSeries, enter_kept_series
+from snapkit.analysis.actions.discarded_backups import KeptSeries, enter_kept_series
 from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.investigate.charts.canvas import GAP, LABEL, LEFT, RIGHT, ROW, SMALL, Canvas, Key
 from snapkit.investigate.charts.chart import Chart, canvas_chart, empty_chart, require_rows

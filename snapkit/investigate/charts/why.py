@@ -13,7 +13,7 @@ from snapkit.investigate.charts.canvas import GAP, LABEL, LEFT, LINE, PAINT, POI
 from snapkit.investigate.charts.chart import Chart, canvas_chart
 from snapkit.investigate.charts.labels import capitalized, snapshot_name
 from snapkit.investigate.why.explanation import Change, Explanation, further_links
-from snapkit.investigate.why.moments import Moment
+from snapkit.investigate.why.health_history import Moment
 
 TEXT_WIDTH = 340  # pixels for the description of a change
 LANE = LEFT + TEXT_WIDTH + GAP  # where the columns of the snapshots start

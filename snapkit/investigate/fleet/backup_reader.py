@@ -12,19 +12,19 @@ from snapkit._internal.display.html import plain_line
 from snapkit._internal.schema.codec import text_field
 from snapkit._internal.schema.types import BY_TABLE, record_type, type_name
 from snapkit.archive import STATE, Progress, created_milliseconds
-from snapkit.archive.backup_search import why_not_checked
 from snapkit.archive.copy_marks import kind_of_copy
-from snapkit.archive.locations import Location
-from snapkit.archive.storage import ArchivedError, GoneError, HashingReader, StorageError
+from snapkit.archive.discovery.find_backups import why_not_checked
+from snapkit.archive.io.file_listing import Location
+from snapkit.archive.io.object_storage import ArchivedError, GoneError, HashingReader, StorageError
 from snapkit.checks import find_damage, verify
-from snapkit.checks.as_backup import as_backup
+from snapkit.checks.accept_wrapped_backup import as_backup
 from snapkit.checks.check_input import CheckInput
 from snapkit.checks.source_pass import read_source
 from snapkit.errors import OUT_OF_MEMORY, SnapshotError
 from snapkit.findings import FIELDS, Finding
-from snapkit.investigate.fleet.backup import Backup, TableSize, servers_text
+from snapkit.investigate.fleet.backup_metadata import Backup, TableSize, servers_text
 from snapkit.investigate.fleet.flat_rows import FlatExtractor
-from snapkit.snapshot.extract import Extractor, Ids
+from snapkit.snapshot.fleet_store_tables import Extractor, Ids
 
 ATTEMPTS = 3  # maximum reads of a file that changes while it is read
 

@@ -11,7 +11,7 @@ from itertools import combinations, dropwhile
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
-from snapkit.investigate.fleet.backup import Backup, by_time, created_at, from_future, time_at
+from snapkit.investigate.fleet.backup_metadata import Backup, by_time, created_at, from_future, time_at
 from snapkit.investigate.fleet.gaps import Gap, find_gaps
 from snapkit.investigate.fleet.retention import Keep, reasons
 from snapkit.investigate.fleet.safeguards import Safeguards

@@ -14,8 +14,8 @@ from snapkit._internal.schema.types import BY_BYTE, TYPES
 from snapkit.analysis.sizes.parts import job_field
 from snapkit.errors import SnapshotError
 from snapkit.snapshot.arrow_frames import from_frame
-from snapkit.snapshot.extract import Ids, is_in
 from snapkit.snapshot.flat_tables import FLAT_TABLES, FlatReader, FlatTable
+from snapkit.snapshot.fleet_store_tables import Ids, is_in
 from snapkit.snapshot.nested_columns import Own, Selection
 from snapkit.snapshot.secrets import masker
 

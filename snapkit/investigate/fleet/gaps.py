@@ -10,7 +10,7 @@ from itertools import dropwhile, pairwise
 import pandas as pd
 
 from snapkit.errors import SnapshotError
-from snapkit.investigate.fleet.backup import Backup, created_at, day_in_name, day_of
+from snapkit.investigate.fleet.backup_metadata import Backup, created_at, day_in_name, day_of
 from snapkit.investigate.fleet.retention import Keep, reasons
 from snapkit.investigate.fleet.schedule import Schedule
 

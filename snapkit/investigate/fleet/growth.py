@@ -9,7 +9,7 @@ import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.frames import own_frame, typed_frame
-from snapkit.investigate.fleet.backup import Backup, created_at
+from snapkit.investigate.fleet.backup_metadata import Backup, created_at
 from snapkit.investigate.fleet.flat_rows import JOB_SIZES, JOB_TABLES
 from snapkit.snapshot.ids import RUN
 

@@ -8,17 +8,17 @@ from dataclasses import replace
 
 from snapkit._internal.workers import Workers, run
 from snapkit.archive import Progress
-from snapkit.archive.backup_search import Found, find_backups, read_headers
 from snapkit.archive.copy_marks import SAFETY, kind_of_copy, without_copies
-from snapkit.archive.locations import BackupAccess, Location, covers
+from snapkit.archive.discovery.find_backups import Found, find_backups, read_headers
+from snapkit.archive.io.file_listing import BackupAccess, Location, covers
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.investigate.fleet.backup import Backup, created_at, servers_text
+from snapkit.investigate.fleet.backup_metadata import Backup, created_at, servers_text
 from snapkit.investigate.fleet.backup_reader import Reading, Task, read_backup, unread
-from snapkit.investigate.fleet.clusters import clones_of, parse_names
+from snapkit.investigate.fleet.cluster_grouping import clones_of, parse_names
 from snapkit.investigate.fleet.safeguards import with_generations
 from snapkit.investigate.fleet.schema import StoreMetadata
 from snapkit.investigate.fleet.store import Store, StoreError
-from snapkit.investigate.fleet.writer import Writer
+from snapkit.investigate.fleet.store_writer import Writer
 
 MAX_FAILURES = 3  # consecutive storage errors that abort a run
 

@@ -18,13 +18,13 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.files import atomic
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.starting.working_jobs import jobs_at_risk, risk_headline
-from snapkit.archive.locations import Location
+from snapkit.archive.io.file_listing import Location
 from snapkit.errors import OUT_OF_MEMORY, SnapshotError
 from snapkit.investigate.fleet.backup_reader import no_progress
 from snapkit.investigate.fleet.catalog import Catalog
-from snapkit.investigate.fleet.check_result import LISTED
 from snapkit.investigate.fleet.cluster_backups import Cluster
-from snapkit.investigate.fleet.unread import is_archived
+from snapkit.investigate.fleet.nightly_check_output import LISTED
+from snapkit.investigate.fleet.unread_backups import is_archived
 from snapkit.snapshot.opening import open_snapshot
 from snapkit.version import __version__
 

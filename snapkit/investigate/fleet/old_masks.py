@@ -18,7 +18,7 @@ from snapkit._internal.schema.codec import hides_items, to_json
 from snapkit._internal.schema.credentials import MASKED, Mask
 from snapkit._internal.schema.masking import entry_type
 from snapkit._internal.schema.types import ANY, Field, RecordType, Type, fields
-from snapkit.snapshot.extract import OTHER
+from snapkit.snapshot.fleet_store_tables import OTHER
 from snapkit.snapshot.tables import MAX_CACHED_JSON
 
 #: Returns the new value, given a string, its type, and whether its field is sensitive.

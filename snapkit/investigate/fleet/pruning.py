@@ -9,15 +9,15 @@ from datetime import datetime
 from snapkit._internal.display.text import counted
 from snapkit._internal.remedies import remedy
 from snapkit.errors import SnapshotError
-from snapkit.investigate.fleet.backup import Backup
+from snapkit.investigate.fleet.backup_metadata import Backup
 from snapkit.investigate.fleet.backup_reader import Task, read_backup
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.cluster_backups import Cluster
-from snapkit.investigate.fleet.clusters import clusters_of
+from snapkit.investigate.fleet.cluster_grouping import clusters_of
 from snapkit.investigate.fleet.exempt_files import bundles, exempt_files
+from snapkit.investigate.fleet.missing_root_keys import missing_keys
 from snapkit.investigate.fleet.retention import Keep
 from snapkit.investigate.fleet.retention_decisions import Decision, decide, managed_part
-from snapkit.investigate.fleet.root_keys import missing_keys
 
 
 @dataclass

@@ -15,8 +15,8 @@ from snapkit.errors import SnapshotError, suggest
 from snapkit.investigate.fleet.masked_values import with_masked_literals
 from snapkit.investigate.fleet.schema import SNAPSHOT_COLUMNS, flat_view, view
 from snapkit.snapshot.arrow_frames import to_frame, with_snapshot_types
-from snapkit.snapshot.extract import EXTRACTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
+from snapkit.snapshot.fleet_store_tables import EXTRACTED
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection

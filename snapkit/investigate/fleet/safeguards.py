@@ -12,8 +12,8 @@ from datetime import datetime
 from itertools import chain
 
 from snapkit._internal.frozen_states import FrozenState, frozen_states
-from snapkit.investigate.fleet.backup import Backup, by_time, from_future
-from snapkit.investigate.fleet.frozen import proof_of_freezes
+from snapkit.investigate.fleet.backup_metadata import Backup, by_time, from_future
+from snapkit.investigate.fleet.frozen_states import proof_of_freezes
 from snapkit.snapshot.lineages import Lineage, Moment, generations, lineages, proof_of_overlap
 
 LAST_OF_SERVERS = "newest good of its servers"

@@ -29,11 +29,11 @@ from snapkit._internal.schema.types import BY_TABLE, TYPES, RecordType
 from snapkit._internal.schema.types import fields as schema_fields
 from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError, suggest
 from snapkit.findings import FIELDS, Finding
-from snapkit.investigate.fleet.backup import Backup, TableSize
+from snapkit.investigate.fleet.backup_metadata import Backup, TableSize
 from snapkit.investigate.fleet.flat_rows import COMPUTED, column_types, row_schema
 from snapkit.snapshot import refuse_flat_table
-from snapkit.snapshot.extract import EXTRACTED, record_schema
 from snapkit.snapshot.flat_tables import FLAT_TABLES
+from snapkit.snapshot.fleet_store_tables import EXTRACTED, record_schema
 from snapkit.version import __version__
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from datetime import date, timedelta
 
-from snapkit.investigate.fleet.backup import Backup, created_at
+from snapkit.investigate.fleet.backup_metadata import Backup, created_at
 from snapkit.snapshot.lineages import words_of
 
 KEEP = "keep"

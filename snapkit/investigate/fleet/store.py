@@ -33,7 +33,7 @@ from snapkit.investigate.fleet.schema import (
     load,
     require_compatible,
 )
-from snapkit.investigate.fleet.writer import Writer
+from snapkit.investigate.fleet.store_writer import Writer
 from snapkit.snapshot.secrets import masker
 
 if TYPE_CHECKING:

@@ -36,16 +36,16 @@ from snapkit._internal.files import path_exists
 from snapkit._internal.schema.credentials import Mask
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.findings import Finding
-from snapkit.investigate.fleet.backup import Backup, TableSize
+from snapkit.investigate.fleet.backup_metadata import Backup, TableSize
 from snapkit.investigate.fleet.backup_reader import Reading
 from snapkit.investigate.fleet.old_masks import remask
 from snapkit.investigate.fleet.schema import load, run_with
-from snapkit.snapshot.extract import Ids, record_schema
+from snapkit.snapshot.fleet_store_tables import Ids, record_schema
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
 
-    from snapkit.investigate.fleet.writer import Writer
+    from snapkit.investigate.fleet.store_writer import Writer
 
 _UNCHANGED_FIELDS = (
     "size",

@@ -14,7 +14,7 @@ from snapkit.errors import RecordError
 from snapkit.investigate.redact.pseudonym_alphabet import TABLES
 from snapkit.investigate.redact.values import ValueRedactor
 from snapkit.snapshot.keyring import VariableReader
-from snapkit.snapshot.root_keys import AEAD, NONCE
+from snapkit.snapshot.wrapped_root_keys import AEAD, NONCE
 
 _TAG = 16  # bytes of AES-GCM's tag
 

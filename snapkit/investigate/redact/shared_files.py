@@ -6,15 +6,15 @@ import os
 from pathlib import Path
 
 from snapkit._internal.source_notes import not_read, source_notes
-from snapkit.archive.age_encryption import Identity
-from snapkit.archive.backup_search import find_backups
-from snapkit.archive.locations import BackupAccess
+from snapkit.archive.discovery.backups_in_subdirectories import Contents, search_below
+from snapkit.archive.discovery.find_backups import find_backups
+from snapkit.archive.discovery.skipped_backup_notes import note_limits
+from snapkit.archive.io.age_encryption import Identity
+from snapkit.archive.io.file_listing import BackupAccess
+from snapkit.archive.io.object_storage import describe, is_directory_url, is_listable
 from snapkit.archive.model import STATE, Archive
-from snapkit.archive.series_files import is_pattern, paths_matching, time_or_zero
-from snapkit.archive.sniffing import is_doubtful
-from snapkit.archive.storage import describe, is_directory_url, is_listable
-from snapkit.archive.subdirectories import Contents, search_below
-from snapkit.archive.unread import note_limits
+from snapkit.archive.path_expansion import is_pattern, paths_matching, time_or_zero
+from snapkit.archive.wrappers.sniffing import is_doubtful
 from snapkit.errors import SourceError
 
 

@@ -18,11 +18,11 @@ from snapkit.analysis.records.changed_fields import noun
 from snapkit.errors import SnapshotError
 from snapkit.findings import Severity
 from snapkit.investigate.triage.action_index import ClusterActions, purpose_of_rule, registers_job
+from snapkit.investigate.triage.action_list_types import Entry, paragraph
 from snapkit.investigate.triage.action_texts import MAX_NAMES, ActionTexts
-from snapkit.investigate.triage.exposures import Exposure, Exposures
+from snapkit.investigate.triage.exposed_tokens import Exposure, Exposures
 from snapkit.investigate.triage.findings import Event, TriageFinding
 from snapkit.investigate.triage.later_changes import Outcome, Outcomes
-from snapkit.investigate.triage.lines import Entry, paragraph
 from snapkit.investigate.triage.next_steps import Holder, next_step
 from snapkit.investigate.triage.rule_files import FactFinder, Rule
 from snapkit.investigate.triage.scoring import Match, ObjectScore

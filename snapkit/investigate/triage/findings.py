@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Literal, NamedTuple, Protocol
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted, joined
 from snapkit.findings import SEVERITIES, Finding
-from snapkit.investigate.triage.lines import Entry, FollowUp, Line, Trail
+from snapkit.investigate.triage.action_list_types import Entry, FollowUp, Line, Trail
 
 if TYPE_CHECKING:
     from snapkit.analysis.actions import Action
     from snapkit.analysis.records.packed import Key
-    from snapkit.investigate.triage.exposures import Exposure
+    from snapkit.investigate.triage.exposed_tokens import Exposure
     from snapkit.investigate.triage.later_changes import Outcome
 
 

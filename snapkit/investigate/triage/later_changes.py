@@ -14,8 +14,8 @@ from snapkit.analysis.indicators.job_contents import job_content
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.packed import Key, json_of
 from snapkit.investigate.triage.action_index import ClusterActions, is_first_version
-from snapkit.investigate.triage.lasting_access import LastingAccess
-from snapkit.investigate.triage.settings import changed_settings
+from snapkit.investigate.triage.changed_job_settings import changed_settings
+from snapkit.investigate.triage.final_access import LastingAccess
 
 #: What became of a change. Empty if there is nothing to say: a dispatch or a deletion does not last, and the objects of
 #: one finding can have different outcomes.

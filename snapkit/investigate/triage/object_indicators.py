@@ -16,16 +16,21 @@ from snapkit.analysis.indicators.definitions import Indicator, public
 from snapkit.analysis.records.packed import Key, index_of, json_of
 from snapkit.investigate.triage.acl_records import as_role, as_token
 from snapkit.investigate.triage.action_index import ClusterActions
-from snapkit.investigate.triage.changed_values import is_other_account, is_tuning, tenfold_direction, without_numbers
-from snapkit.investigate.triage.lasting_access import LastingAccess
+from snapkit.investigate.triage.final_access import LastingAccess
 from snapkit.investigate.triage.logins import Logins, TokenProfile, token_profile
-from snapkit.investigate.triage.permissions import (
+from snapkit.investigate.triage.permission_indicators import (
     Permission,
     acl_of,
     all_variables_indicators,
     gained,
     permission_indicators,
     workload_indicators,
+)
+from snapkit.investigate.triage.value_change_kinds import (
+    is_other_account,
+    is_tuning,
+    tenfold_direction,
+    without_numbers,
 )
 
 BULK_DELETION = 3  # tokens deleted between two snapshots

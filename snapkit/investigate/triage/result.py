@@ -11,12 +11,12 @@ from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted
 from snapkit._internal.parameters import normalize_arguments
-from snapkit.archive.locations import shown
+from snapkit.archive.io.file_listing import shown
 from snapkit.findings import Report
-from snapkit.investigate.triage.display import triage_html
+from snapkit.investigate.triage.action_list_types import Line, count_kinds
 from snapkit.investigate.triage.findings import ExaminedSnapshot, TriageFinding, count_severities, first_to_review
-from snapkit.investigate.triage.lines import Line, count_kinds
-from snapkit.investigate.triage.terminal import as_text
+from snapkit.investigate.triage.html_output import triage_html
+from snapkit.investigate.triage.terminal_output import as_text
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -29,8 +29,8 @@ from snapkit.analysis.records.packed import json_of
 from snapkit.errors import SnapshotError
 from snapkit.findings import SEVERITIES, Severity
 from snapkit.investigate.triage.action_index import ClusterActions
+from snapkit.investigate.triage.content_indicators import NewContent
 from snapkit.investigate.triage.job_indicators import JobIndicators
-from snapkit.investigate.triage.new_content import NewContent
 from snapkit.investigate.triage.object_indicators import ObjectIndicators
 from snapkit.investigate.triage.routine_actions import RoutineActions
 from snapkit.investigate.triage.rule_conditions import check_condition

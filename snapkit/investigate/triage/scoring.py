@@ -17,7 +17,7 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.findings import Severity
 from snapkit.investigate.triage.action_index import ClusterActions
-from snapkit.investigate.triage.routines import Routines
+from snapkit.investigate.triage.recurrence_counter import Routines
 from snapkit.investigate.triage.rule_files import FactFinder, Rule
 
 #: The default weight of a rule, by level.

@@ -9,10 +9,10 @@ from functools import cached_property
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.investigate.triage.action_index import token_in_version
+from snapkit.investigate.triage.action_list_types import Relation
 from snapkit.investigate.triage.findings import TriageFinding
-from snapkit.investigate.triage.granted_access import GrantedAccess
-from snapkit.investigate.triage.lines import Relation
 from snapkit.investigate.triage.rule_files import FactFinder
+from snapkit.investigate.triage.uses_of_granted_access import GrantedAccess
 
 PIPELINE_RELEASES = 5  # routine job versions. The other jobs of such an author say nothing about a finding
 MAX_DEPTH = 2  # from a grant to a token, and on to what that token granted

@@ -16,7 +16,7 @@ from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.analysis.health.constraints import constraints_of, is_in_datacenter, is_in_pool
 from snapkit.analysis.health.resources import PORT, UNLIMITED, capacity
-from snapkit.investigate.why.nodes import EVACUATIONS
+from snapkit.investigate.why.node_history import EVACUATIONS
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.snapshot.ids import job_of_run

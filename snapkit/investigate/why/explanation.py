@@ -16,11 +16,11 @@ from snapkit._internal.display.text import capitalized, counted
 from snapkit._internal.display.theme import tone_of
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import ActionText
-from snapkit.analysis.actions.listing import with_descriptions
+from snapkit.analysis.actions.action_table import with_descriptions
 from snapkit.errors import as_sentence
-from snapkit.investigate.why.moments import Moment, Row, TimeRange, history_rows, period_text, predicate, when
-from snapkit.investigate.why.survey import Survey
-from snapkit.investigate.why.suspects import sentence
+from snapkit.investigate.why.health_history import Moment, Row, TimeRange, history_rows, period_text, predicate, when
+from snapkit.investigate.why.suspect_types import sentence
+from snapkit.investigate.why.unhealthy_jobs import Survey
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -11,13 +11,13 @@ from snapkit._internal.model.jobs import Job, JobGroup, JobKey
 from snapkit._internal.model.volumes import CsiVolume
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.task_reads import services_read, tasks_of
+from snapkit.investigate.why.health_history import predicate
 from snapkit.investigate.why.job_fields import paths_in
-from snapkit.investigate.why.moments import predicate
 from snapkit.investigate.why.names import job_name, version_name
 from snapkit.investigate.why.observations import Attempt, observe
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.series import is_off
-from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
+from snapkit.investigate.why.suspect_types import NextStep, Rank, SuspectChange
 
 MAX_HOPS = 3  # from a job to the provider of a service that it reads, and so on
 MAX_PROVIDERS = 3  # of one service, whose outages are explained in turn

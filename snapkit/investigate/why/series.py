@@ -17,7 +17,7 @@ from snapkit.analysis.actions import Action, ActionFormatter, ActionTimes, Descr
 from snapkit.analysis.actions.ledger import all_snapshots, ledger
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.analysis.log.versions import DELETIONS
+from snapkit.analysis.log.written_objects import DELETIONS
 from snapkit.analysis.records.packed import Key
 from snapkit.investigate.why.observations import Observation, observe_jobs
 from snapkit.snapshot import Snapshot

@@ -19,7 +19,7 @@ from snapkit.investigate.why.job_fields import is_in
 from snapkit.investigate.why.names import job_name, version_name
 from snapkit.investigate.why.outage import SKEW, Outage
 from snapkit.investigate.why.series import is_off
-from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
+from snapkit.investigate.why.suspect_types import NextStep, Rank, SuspectChange
 
 
 def stops(outage: Outage) -> list[SuspectChange]:

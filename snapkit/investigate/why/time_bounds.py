@@ -11,7 +11,7 @@ from itertools import takewhile
 
 from snapkit._internal.model.jobs import Job
 from snapkit.analysis.health.faults import Kind
-from snapkit.investigate.why.moments import TimeRange, time_range
+from snapkit.investigate.why.health_history import TimeRange, time_range
 from snapkit.investigate.why.observations import Attempt, Observation
 from snapkit.investigate.why.outage import Outage
 

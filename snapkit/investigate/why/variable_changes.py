@@ -12,8 +12,8 @@ from snapkit.analysis.actions import Action
 from snapkit.analysis.health.faults import Kind
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import Outage
-from snapkit.investigate.why.removals import Removal
-from snapkit.investigate.why.suspects import NextStep, Rank, SuspectChange
+from snapkit.investigate.why.removed_variables import Removal
+from snapkit.investigate.why.suspect_types import NextStep, Rank, SuspectChange
 
 Items = Mapping[str, str]
 

@@ -26,7 +26,7 @@ from snapkit.investigate.why.names import field_names, version_name
 from snapkit.investigate.why.observations import Attempt
 from snapkit.investigate.why.outage import MARGIN, SKEW, Outage
 from snapkit.investigate.why.series import JobEdit
-from snapkit.investigate.why.suspects import Rank, SuspectChange, sentence
+from snapkit.investigate.why.suspect_types import Rank, SuspectChange, sentence
 
 START_TIME = 30 * SECOND  # in which a new allocation usually starts
 

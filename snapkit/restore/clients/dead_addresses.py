@@ -19,7 +19,7 @@ from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError, ServerError
 from snapkit.client.typed_reads import get_as, list_allocations
 from snapkit.findings import Finding
-from snapkit.restore.clients.running_jobs import Allocation
+from snapkit.restore.clients.job_watch_result import Allocation
 from snapkit.restore.journal import Journal
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS

@@ -43,9 +43,9 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.polling import poll
 from snapkit.client.typed_reads import find_as, list_allocations, list_evaluations, list_nodes, parse_response
 from snapkit.restore.clients.client_probe import accepts_allocations
-from snapkit.restore.clients.eligibility import excluding_nodes
+from snapkit.restore.clients.job_watch_result import Allocation
 from snapkit.restore.clients.liveness import has_data_directory
-from snapkit.restore.clients.running_jobs import Allocation
+from snapkit.restore.clients.temporary_ineligibility import excluding_nodes
 from snapkit.restore.journal import Journal
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.node_requests import with_short_timeout

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from snapkit._internal.display.text import key_text
-from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
+from snapkit.restore.clients.job_watch_result import Allocation, OperatorStep, Workloads
 from snapkit.restore.messages import nomad_command
 
 

@@ -15,10 +15,10 @@ from snapkit._internal.remedies import remedy
 from snapkit.findings import JOB_DATA, JOB_DOWN, JOB_FAILED, JOB_IDLE, JOB_LOST, NODE_BLOCKED, Finding
 from snapkit.restore.clients.dead_addresses import ADDRESS_KEPT
 from snapkit.restore.clients.displaced_ports import displaced_reasons
-from snapkit.restore.clients.job_traits import saved_traits
+from snapkit.restore.clients.job_watch_result import Allocation, Workloads
 from snapkit.restore.clients.repair import Repair
-from snapkit.restore.clients.running_jobs import Allocation, Workloads
-from snapkit.restore.clients.singleton_wait import NewerTask
+from snapkit.restore.clients.restart_safety import saved_traits
+from snapkit.restore.clients.wait_for_removed_tasks import NewerTask
 from snapkit.restore.messages import CHECKS, FOLLOW_STEPS, nomad_command, purge_node_command, status_command
 from snapkit.snapshot import Snapshot
 

@@ -25,8 +25,8 @@ from snapkit.client.typed_reads import find_as, list_nodes, parse_response
 from snapkit.restore.clients.client_probe import accepts_allocations
 from snapkit.restore.clients.dead_allocations import DeadAllocation, read_dead_allocations
 from snapkit.restore.clients.displaced_ports import displacing_allocations, replace_displaced
-from snapkit.restore.clients.job_traits import live_traits
-from snapkit.restore.clients.running_jobs import Allocation, OperatorStep, Workloads
+from snapkit.restore.clients.job_watch_result import Allocation, OperatorStep, Workloads
+from snapkit.restore.clients.restart_safety import live_traits
 from snapkit.restore.messages import (
     SET_DIRECTORIES,
     STAYS_DOWN,

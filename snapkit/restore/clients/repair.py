@@ -17,13 +17,13 @@ from snapkit.client.client import Client
 from snapkit.client.polling import poll
 from snapkit.restore.clients import dead_allocations
 from snapkit.restore.clients.dead_addresses import KeptAddress, dead_addresses, delete_addresses
-from snapkit.restore.clients.job_traits import JobTraits, live_traits
 from snapkit.restore.clients.job_watch import JobWatch
-from snapkit.restore.clients.running_jobs import Allocation, State, Workloads
-from snapkit.restore.clients.singleton_wait import NewerTasks
+from snapkit.restore.clients.job_watch_result import Allocation, State, Workloads
+from snapkit.restore.clients.restart_safety import JobTraits, live_traits
+from snapkit.restore.clients.wait_for_removed_tasks import NewerTasks
 from snapkit.restore.journal import Journal
 from snapkit.restore.options import Tell
-from snapkit.restore.sticky.hand_over import HandOver
+from snapkit.restore.sticky_disks.hand_over import HandOver
 
 POLL_INTERVAL = 2.0  # seconds between two polls of the jobs
 MIN_START_TIMEOUT = 60.0  # seconds for a replacement to start, which may have to pull an image

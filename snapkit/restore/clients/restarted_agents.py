@@ -11,7 +11,7 @@ from snapkit.client.client import Client
 from snapkit.client.polling import poll
 from snapkit.client.typed_reads import list_allocation_details, list_allocations
 from snapkit.restore.clients.client_probe import wait_for_connections
-from snapkit.restore.clients.running_jobs import OperatorStep, Workloads
+from snapkit.restore.clients.job_watch_result import OperatorStep, Workloads
 
 REPORT_TIMEOUT = 15.0  # seconds for a connected client. It passes in full if the agent was not restarted
 

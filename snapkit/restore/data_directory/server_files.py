@@ -18,7 +18,7 @@ from snapkit.archive import META, STATE, created_milliseconds
 from snapkit.archive.data_directory import DataDirectory
 from snapkit.archive.raft_snapshots import PEERS_INFO
 from snapkit.snapshot import Snapshot
-from snapkit.snapshot.root_keys import SUFFIX
+from snapkit.snapshot.wrapped_root_keys import SUFFIX
 
 GOSSIP_KEYS = "serf.keyring"  # After a key rotation, only this file has the current key.
 

@@ -18,7 +18,7 @@ from snapkit._internal.progress import phase
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import certainly_equal
 from snapkit.archive import describe
-from snapkit.archive.age_encryption import Identity
+from snapkit.archive.io.age_encryption import Identity
 from snapkit.errors import SnapshotError
 from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, meanings, parse, selected_in
 from snapkit.snapshot import Snapshot, open_snapshot

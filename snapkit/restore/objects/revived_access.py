@@ -10,7 +10,7 @@ from snapkit.analysis.access.rotation import text_fields
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore.objects.recovery_result import Step
-from snapkit.restore.planning.lock_outs import later_lock_out, listed_tokens
+from snapkit.restore.planning.lock_out_warning import later_lock_out, listed_tokens
 from snapkit.snapshot import Snapshot
 
 _GRANTING = ("acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules")

@@ -13,10 +13,10 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.typed_reads import list_nodes
 from snapkit.errors import as_sentence
 from snapkit.findings import NODE_IDENTITY, Finding
-from snapkit.restore.clients.running_jobs import OperatorStep
+from snapkit.restore.clients.job_watch_result import OperatorStep
 from snapkit.restore.messages import CHECKS, CLIENT_DOES_NOT_CONNECT, NODE_IDENTITIES
-from snapkit.restore.state.node_identities import IdentityRenewer, Renewal
-from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.upload.after.node_identities import IdentityRenewer, Renewal
+from snapkit.restore.upload.session import RestoreSession
 
 MAX_LISTED = 20  # names in one sentence
 REGISTRATION_TIME = timedelta(minutes=5)  # By default, Nomad waits as long for a node that it lists.

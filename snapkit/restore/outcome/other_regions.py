@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 from snapkit._internal.procedures import RESTART_AGENT
 from snapkit._internal.remedies import remedy
-from snapkit.restore.clients.running_jobs import OperatorStep
+from snapkit.restore.clients.job_watch_result import OperatorStep
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.replication import REGION_DIFFERS, REGION_UNREAD
-from snapkit.restore.state.check_result import CheckResult
-from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.upload.check_result import CheckResult
+from snapkit.restore.upload.session import RestoreSession
 
 
 def region_steps(session: RestoreSession, checked: CheckResult) -> Iterator[OperatorStep]:

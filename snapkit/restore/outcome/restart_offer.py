@@ -8,15 +8,15 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job, JobKey
 from snapkit.findings import CLIENT_ASLEEP
-from snapkit.restore.clients.job_traits import saved_traits
+from snapkit.restore.clients.job_watch_result import Allocation, Workloads
 from snapkit.restore.clients.repair import jobs_with
-from snapkit.restore.clients.running_jobs import Allocation, Workloads
-from snapkit.restore.clients.singleton_wait import NewerTasks
+from snapkit.restore.clients.restart_safety import saved_traits
+from snapkit.restore.clients.wait_for_removed_tasks import NewerTasks
 from snapkit.restore.dialog import RestartOffer
-from snapkit.restore.state import client_status
-from snapkit.restore.state.check_result import CheckResult
-from snapkit.restore.state.session import RestoreSession
-from snapkit.restore.sticky.saved_data import sticky_jobs
+from snapkit.restore.sticky_disks.saved_data import sticky_jobs
+from snapkit.restore.upload.after import clients_out_of_sync
+from snapkit.restore.upload.check_result import CheckResult
+from snapkit.restore.upload.session import RestoreSession
 
 MAX_QUESTIONS = 10  # about single stopped jobs. More were hardly stopped one by one, so they share a question
 
@@ -27,7 +27,9 @@ def may_offer(session: RestoreSession, checked: CheckResult) -> bool:
         return False
     if any(finding.check == CLIENT_ASLEEP for finding in checked.report.finding_list):
         return False
-    return not (client_status.need_restart(checked) or client_status.silent_clients(checked) or checked.orphans)
+    return not (
+        clients_out_of_sync.need_restart(checked) or clients_out_of_sync.silent_clients(checked) or checked.orphans
+    )
 
 
 def safe_to_restart(session: RestoreSession, workloads: Workloads) -> list[Allocation]:

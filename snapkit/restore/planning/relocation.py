@@ -20,7 +20,7 @@ from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import constraints_of
 from snapkit.analysis.starting.obstacles import StartCheck
 from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
-from snapkit.restore.planning.job_effect import Relocation, RelocationKind
+from snapkit.restore.planning.job_effect_types import Relocation, RelocationKind
 from snapkit.restore.planning.preflight_inputs import release
 
 MAX_NODES = 5  # names that a plan stores for each task group

@@ -10,7 +10,7 @@ from typing import Literal, NamedTuple
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.shell import shell_line
-from snapkit.restore.sticky.disk_commands import PASTED_FILE
+from snapkit.restore.sticky_disks.disk_commands import PASTED_FILE
 
 _PREFIXES = {"text": "", "item": "  ", "warning": "! ", "detail": "  ", "command": "    "}
 

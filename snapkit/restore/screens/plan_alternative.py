@@ -8,9 +8,9 @@ from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import key_text
 from snapkit._internal.remedies import remedy
 from snapkit.findings import COPY
-from snapkit.restore.planning.impact import Effect
-from snapkit.restore.planning.node_effects import DATA_LOST
-from snapkit.restore.planning.plan_content import PlanContent
+from snapkit.restore.planning.job_effect_prediction import DATA_LOST
+from snapkit.restore.planning.object_effects import Effect
+from snapkit.restore.planning.plan_types import PlanContent
 from snapkit.restore.screens.lines import Line
 from snapkit.snapshot.ids import RUN
 

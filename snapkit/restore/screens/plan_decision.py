@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from snapkit._internal.display.text import counted, listed
-from snapkit.restore.planning.impact import Effect
-from snapkit.restore.planning.job_effect import JobEffect, unsaved_allocations
-from snapkit.restore.planning.node_effects import DATA_LOST
-from snapkit.restore.planning.plan_content import PlanContent
+from snapkit.restore.planning.job_effect_prediction import DATA_LOST
+from snapkit.restore.planning.job_effect_types import JobEffect, unsaved_allocations
+from snapkit.restore.planning.object_effects import Effect
+from snapkit.restore.planning.plan_types import PlanContent
 from snapkit.restore.screens.plan_relocations import is_on_other_machines
 from snapkit.restore.screens.plan_table import is_purged, job_names, loses_logs
 

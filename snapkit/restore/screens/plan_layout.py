@@ -13,7 +13,7 @@ from snapkit._internal.display.text import aligned
 from snapkit._internal.remedies import remedy
 from snapkit.restore.screens.lines import Line, laid_out, with_recipe_file
 from snapkit.restore.screens.plan_table import JobTable
-from snapkit.restore.sticky.disk_commands import to_paste
+from snapkit.restore.sticky_disks.disk_commands import to_paste
 
 MIN_CELL_WIDTH = 16
 GAP = 2  # between columns

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from snapkit._internal.display.text import counted
 from snapkit.restore.screens.outcome_layout import short_names
-from snapkit.restore.state.check_result import CheckResult
-from snapkit.restore.state.session import RestoreSession
-from snapkit.restore.sticky.disk_list import read_record
-from snapkit.restore.sticky.saved_data import knows_all_disks, unsaved_jobs
+from snapkit.restore.sticky_disks.disk_list import read_record
+from snapkit.restore.sticky_disks.saved_data import knows_all_disks, unsaved_jobs
+from snapkit.restore.upload.check_result import CheckResult
+from snapkit.restore.upload.session import RestoreSession
 
 MAX_LISTED = 5  # jobs in a sentence
 

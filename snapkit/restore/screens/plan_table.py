@@ -11,9 +11,15 @@ from typing import NamedTuple
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.remedies import remedy
 from snapkit.restore.messages import STAYS_DOWN
-from snapkit.restore.planning.impact import VOLUME_MESSAGES
-from snapkit.restore.planning.job_effect import AgentRestart, Allocations, JobEffect, RelocationKind, RestartReason
-from snapkit.restore.planning.node_findings import DISCONNECTED
+from snapkit.restore.planning.job_effect_findings import DISCONNECTED
+from snapkit.restore.planning.job_effect_types import (
+    AgentRestart,
+    Allocations,
+    JobEffect,
+    RelocationKind,
+    RestartReason,
+)
+from snapkit.restore.planning.object_effects import VOLUME_MESSAGES
 
 MAX_ROWS = 25  # Above this, jobs with the same consequences share a row.
 MAX_NAMES = 3  # in a cell

@@ -12,11 +12,11 @@ from snapkit.checks.registry import Check
 from snapkit.errors import as_sentence
 from snapkit.findings import MORE_FINDINGS, Finding
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.planning.impact import MANAGED, PARTICIPLES, VOLUME_MESSAGES, Effect
-from snapkit.restore.planning.job_effect import JobEffect
-from snapkit.restore.planning.lock_outs import WOULD_UNDO
-from snapkit.restore.planning.node_effects import DATA_LOST
-from snapkit.restore.planning.node_findings import JOB_CHECKS, NEW_SERVERS
+from snapkit.restore.planning.job_effect_findings import JOB_CHECKS, NEW_SERVERS
+from snapkit.restore.planning.job_effect_prediction import DATA_LOST
+from snapkit.restore.planning.job_effect_types import JobEffect
+from snapkit.restore.planning.lock_out_warning import WOULD_UNDO
+from snapkit.restore.planning.object_effects import MANAGED, PARTICIPLES, VOLUME_MESSAGES, Effect
 from snapkit.restore.screens.lines import Line
 from snapkit.restore.screens.plan_table import job_names
 

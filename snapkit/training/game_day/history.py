@@ -12,7 +12,7 @@ from snapkit.client.agents import Agent, inherited_environment
 from snapkit.client.client import Client
 from snapkit.runbooks.verdict import Code
 from snapkit.training.game_day.machines import KEYS_IN_RAFT, NODE_POOLS, Machines, server_directory
-from snapkit.training.game_day.recovery_checks import Goal, World
+from snapkit.training.game_day.repair_checks import Goal, World
 from snapkit.training.game_day.workload import SHOP, TODAYS_WEB, PracticeJobs
 
 ON_CALL = "on-call-laptop"  # the name of the trainee's token

@@ -9,7 +9,7 @@ import pytest
 
 import snapkit
 from snapkit._internal.raftlog.continuity import describe_gaps
-from snapkit.restore.state.raised_index import raised
+from snapkit.restore.upload.before.raised_index import raised
 from tests._internal.raftlog.disks import states, unpacked
 from tests.cli import run
 

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 
 import snapkit
 from snapkit.analysis.access.acl import Acl, Grants, matches
-from snapkit.analysis.access.authority import Authority, TokenExpiredError, TokenNotFoundError
-from snapkit.analysis.access.rules import RulesError, parse_rules
+from snapkit.analysis.access.policy_parser import RulesError, parse_rules
+from snapkit.analysis.access.token_resolution import Authority, TokenExpiredError, TokenNotFoundError
 from tests.conftest import ORACLES, path_of
 from tests.support import forge, samples
 

@@ -14,7 +14,7 @@ from snapkit.analysis.access.capability_words import activities
 from snapkit.analysis.access.holder_changes import holder_changes
 from snapkit.analysis.access.overlaps import overlap
 from snapkit.analysis.access.permission_changes import compare_acls, compare_policies
-from snapkit.analysis.access.rules import parse_rules
+from snapkit.analysis.access.policy_parser import parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT, MANAGEMENT, SCOPES
 from snapkit.analysis.access.who import rights_changes
 from tests.support import samples

@@ -18,7 +18,7 @@ from snapkit._internal.schema.codec import go_duration, pack, text, unpack
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.log import Log
-from snapkit.analysis.log.versions import objects_of, request_json
+from snapkit.analysis.log.written_objects import objects_of, request_json
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from tests._internal.raftlog.servers import SERVERS, data_directory, printed, snapshot_path, tokens
 from tests.support import forge

@@ -7,11 +7,11 @@ from datetime import timedelta
 import pytest
 
 from snapkit import Catalog, SnapshotError
-from snapkit.investigate.fleet.backup import Backup
-from snapkit.investigate.fleet.check import check
-from snapkit.investigate.fleet.clusters import clusters_of
+from snapkit.investigate.fleet.backup_metadata import Backup
+from snapkit.investigate.fleet.cluster_grouping import clusters_of
+from snapkit.investigate.fleet.nightly_check import check
 from snapkit.investigate.fleet.retention_decisions import decide
-from snapkit.restore.backup_choice import filter_by_cluster, newest_first
+from snapkit.restore.newest_backup_of_cluster import filter_by_cluster, newest_first
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 from tests.investigate.fleet.prune_inputs import LAYOUTS, NOW, PARTS
 

@@ -14,8 +14,8 @@ from snapkit import Catalog
 from snapkit.investigate.fleet import backup_reader
 from snapkit.investigate.fleet.catalog import LeftOutWarning
 from snapkit.investigate.fleet.store import FILE
-from snapkit.snapshot.extract import EXTRACTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
+from snapkit.snapshot.fleet_store_tables import EXTRACTED
 from tests.cli import output_of
 from tests.conftest import DATA, path_of
 from tests.support import samples

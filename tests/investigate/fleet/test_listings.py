@@ -7,7 +7,7 @@ import pytest
 import s3fs
 from fsspec.implementations.memory import MemoryFileSystem
 
-from snapkit.archive.locations import BackupAccess, list_files
+from snapkit.archive.io.file_listing import BackupAccess, list_files
 from snapkit.errors import SourceError
 from tests.cli import run
 from tests.conftest import path_of

@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 
 from snapkit import Catalog
-from snapkit.investigate.fleet.check import check
+from snapkit.investigate.fleet.nightly_check import check
 
 from .series import HERE, START, THERE, hourly, made, written
 

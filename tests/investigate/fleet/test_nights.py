@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.investigate.fleet import check as checking
 from snapkit.investigate.fleet import inventory
-from snapkit.investigate.fleet.backup import Backup
-from snapkit.investigate.fleet.clusters import clusters_of
-from snapkit.investigate.fleet.problems import _cluster_problems
+from snapkit.investigate.fleet import nightly_check as checking
+from snapkit.investigate.fleet.backup_metadata import Backup
+from snapkit.investigate.fleet.cluster_grouping import clusters_of
+from snapkit.investigate.fleet.nightly_check_problems import _cluster_problems
 from snapkit.investigate.fleet.retention_decisions import decide
 from snapkit.investigate.redact.redactor import redact
 from tests.support import forge

@@ -11,11 +11,11 @@ import pytest
 from fsspec.spec import AbstractBufferedFile, AbstractFileSystem
 
 from snapkit import Catalog, Client
-from snapkit.archive.locations import BackupAccess, covers, list_files
-from snapkit.archive.storage import describe, upload
+from snapkit.archive.io.file_listing import BackupAccess, covers, list_files
+from snapkit.archive.io.object_storage import describe, upload
 from snapkit.client.transfer import Saved
 from snapkit.errors import TargetExistsError
-from snapkit.investigate.fleet.check import check
+from snapkit.investigate.fleet.nightly_check import check
 
 from .conftest import new_bucket
 from .series import HERE, START, THERE, made

@@ -14,10 +14,10 @@ import pytest
 
 from snapkit import Catalog
 from snapkit.findings import Finding
-from snapkit.investigate.fleet.backup import Backup, day_in_name
-from snapkit.investigate.fleet.check import check
-from snapkit.investigate.fleet.clusters import clusters_of
+from snapkit.investigate.fleet.backup_metadata import Backup, day_in_name
+from snapkit.investigate.fleet.cluster_grouping import clusters_of
 from snapkit.investigate.fleet.gaps import find_gaps
+from snapkit.investigate.fleet.nightly_check import check
 from snapkit.investigate.fleet.retention_decisions import decide
 from snapkit.investigate.fleet.safeguards import Safeguards
 from snapkit.investigate.fleet.schedule import Schedule

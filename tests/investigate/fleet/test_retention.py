@@ -14,10 +14,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from snapkit import Catalog, SnapshotError
-from snapkit.archive.locations import Location
-from snapkit.investigate.fleet.backup import Backup, Verdict
-from snapkit.investigate.fleet.check import check
+from snapkit.archive.io.file_listing import Location
+from snapkit.investigate.fleet.backup_metadata import Backup, Verdict
 from snapkit.investigate.fleet.cluster_backups import Cluster
+from snapkit.investigate.fleet.nightly_check import check
 from snapkit.investigate.fleet.retention import parse_rule, reasons
 from snapkit.investigate.fleet.retention_decisions import decide
 from tests.conftest import path_of

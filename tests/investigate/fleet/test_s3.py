@@ -16,7 +16,7 @@ import pytest
 
 from snapkit import Catalog, SnapshotError
 from snapkit.errors import SourceError
-from snapkit.investigate.fleet.check import check
+from snapkit.investigate.fleet.nightly_check import check
 from tests.conftest import ARCHIVES, ROOT, path_of
 from tests.support.ports import closed_address, free_port
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from snapkit import Catalog
-from snapkit.investigate.fleet.check import check
-from snapkit.investigate.fleet.check_result import REPORTED, reported_problems
+from snapkit.investigate.fleet.nightly_check import check
+from snapkit.investigate.fleet.nightly_check_output import REPORTED, reported_problems
 from snapkit.investigate.fleet.set_aside import is_in_keep
 from tests.cli import run
 

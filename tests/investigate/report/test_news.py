@@ -10,7 +10,7 @@ from snapkit.analysis.log import Log
 from snapkit.investigate.report import facts
 from snapkit.investigate.report.advice_line import what_to_do
 from snapkit.investigate.report.headline import headline
-from snapkit.investigate.triage.display import finding_rows
+from snapkit.investigate.triage.html_output import finding_rows
 from tests.conftest import path_of
 from tests.investigate.triage.builders import gone, job, secret_of, snapshots, token, variable
 

@@ -22,9 +22,9 @@ from snapkit import actions, open_log
 from snapkit._internal.raftlog.verbs import BY_NOMAD
 from snapkit.analysis.actions import Action, names_of_tokens, summary
 from snapkit.investigate.triage import Triage, triage
-from snapkit.investigate.triage.questions import questions
+from snapkit.investigate.triage.whom_to_ask import questions
 from snapkit.snapshot import open_snapshot
-from snapkit.snapshot.actors import job_registrations
+from snapkit.snapshot.recorded_tokens import job_registrations
 from tests.investigate.triage.builders import snapshots
 from tests.investigate.triage.recorded_incidents import days
 

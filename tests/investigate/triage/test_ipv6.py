@@ -5,8 +5,8 @@ import pytest
 from snapkit.analysis.indicators.job_contents import content_indicators, host
 from snapkit.analysis.indicators.scripts import domains_in
 from snapkit.investigate.triage import triage
-from snapkit.investigate.triage.changed_values import is_lookalike
 from snapkit.investigate.triage.routine_actions import shape
+from snapkit.investigate.triage.value_change_kinds import is_lookalike
 from tests.investigate.triage.builders import env, job, service, snapshots, template, variable
 
 PLACES = {

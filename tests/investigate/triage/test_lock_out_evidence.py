@@ -6,7 +6,7 @@ import subprocess
 import pytest
 
 import snapkit
-from snapkit.investigate.triage.lock_out import lock_out_steps, unless_in_use
+from snapkit.investigate.triage.leak_review.lock_out_rows import lock_out_steps, unless_in_use
 from tests.conftest import path_of
 from tests.support.shells import each_shell, paste
 

@@ -12,7 +12,7 @@ import lzma
 import pytest
 
 import snapkit
-from snapkit.investigate.triage.questions import questions
+from snapkit.investigate.triage.whom_to_ask import questions
 from tests.investigate.triage.builders import MINER, env, gone, job, policy, put, role, secret_of, snapshots, token
 from tests.investigate.triage.recorded_incidents import days
 from tests.support.samples import GO_TIME

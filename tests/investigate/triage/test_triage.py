@@ -21,11 +21,11 @@ from snapkit.analysis.indicators.scripts import indicators_in
 from snapkit.errors import SnapshotError
 from snapkit.findings import Report
 from snapkit.investigate.triage import load_rules, triage
-from snapkit.investigate.triage.changed_values import is_typo
 from snapkit.investigate.triage.job_indicators import _runs_less_often
 from snapkit.investigate.triage.rule_conditions import ACTIONS
 from snapkit.investigate.triage.rule_files import FACTS
 from snapkit.investigate.triage.scoring import MAX_JOBS, Match, ObjectScore, find_suspects
+from snapkit.investigate.triage.value_change_kinds import is_typo
 from tests._internal.raftlog.servers import data_directory, snapshot_path
 from tests.conftest import ROOT, path_of
 from tests.support.indexed_archives import archive

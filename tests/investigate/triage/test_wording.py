@@ -4,7 +4,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.indicators.definitions import INDICATORS, Indicator, public
-from snapkit.investigate.triage.terminal import _example_lines
+from snapkit.investigate.triage.terminal_output import _example_lines
 from tests.conftest import DATA
 from tests.investigate.triage.builders import MINER, env, gone, job, node, put, snapshots, template, token, variable
 

@@ -39,7 +39,7 @@ def test_the_other_jobs_are_listed_up_to_a_limit(monkeypatch):
     answer = snapkit.why(None, "new")
     for shown in (answer.to_text(), answer._repr_html_()):
         assert all(job in shown for job in DOWN)
-    monkeypatch.setattr("snapkit.investigate.why.survey.MAX_OTHERS", 1)
+    monkeypatch.setattr("snapkit.investigate.why.unhealthy_jobs.MAX_OTHERS", 1)
     assert DOWN[2] not in answer.to_text()
     assert "1 of the 2 other jobs" in answer.to_text()
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from snapkit.investigate.why import explain
-from snapkit.investigate.why.moments import Moment, history_rows
+from snapkit.investigate.why.health_history import Moment, history_rows
 from snapkit.investigate.why.series import SnapshotSeries
 from tests.cli import run
 from tests.conftest import DATA

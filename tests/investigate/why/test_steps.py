@@ -196,7 +196,7 @@ def test_a_variable_without_its_root_key_gets_no_command():
 
 @pytest.mark.parametrize(("is_stopped", "fact"), [(False, "including job other."), (True, "No other running job")])
 def test_only_running_jobs_count_as_other_readers_of_a_variable(is_stopped, fact, monkeypatch):
-    monkeypatch.setattr("snapkit.investigate.why.recoveries._can_decrypt", lambda *_: True)
+    monkeypatch.setattr("snapkit.investigate.why.advice_to_recover._can_decrypt", lambda *_: True)
     cluster = Cluster(Templates=[{"EmbeddedTmpl": '{{ with nomadVar "db" }}{{ end }}'}])
     cluster.others = [cluster.versions[0] | {"ID": "other", "Stop": is_stopped}]
     variable = {"Namespace": "default", "Path": "db", "KeyID": "k1", "CreateIndex": 1, "ModifyIndex": 1, "Data": b"a"}

@@ -6,12 +6,12 @@ import snapkit
 from snapkit.client.client import ApiResponse
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore.clients.dead_addresses import dead_addresses
-from snapkit.restore.clients.eligibility import excluding_nodes
 from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
+from snapkit.restore.clients.temporary_ineligibility import excluding_nodes
 from snapkit.restore.journal import Journal, read
-from snapkit.restore.sticky import markers
+from snapkit.restore.sticky_disks import markers
 from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster, simulate_clock
 from tests.restore.recovery import repairer

@@ -13,20 +13,20 @@ from snapkit.client.cluster_errors import ClusterError
 from snapkit.findings import Report
 from snapkit.restore.clients.client_probe import probe_clients
 from snapkit.restore.clients.dead_allocations import collect, read_dead_allocations
-from snapkit.restore.clients.eligibility import excluding_nodes, restore_eligibility
 from snapkit.restore.clients.held_resources import claimed
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.job_watch import JobWatch
+from snapkit.restore.clients.job_watch_result import Allocation
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repair, Repairer
 from snapkit.restore.clients.restarted_agents import wait_for_reports
-from snapkit.restore.clients.running_jobs import Allocation
-from snapkit.restore.clients.singleton_wait import NewerTasks
+from snapkit.restore.clients.temporary_ineligibility import excluding_nodes, restore_eligibility
+from snapkit.restore.clients.wait_for_removed_tasks import NewerTasks
 from snapkit.restore.journal import Journal
 from snapkit.restore.procedure import check_goal
-from snapkit.restore.state.check_result import CheckResult
-from snapkit.restore.sticky.hand_over import HandOver
+from snapkit.restore.sticky_disks.hand_over import HandOver
+from snapkit.restore.upload.check_result import CheckResult
 from tests.restore.mock_cluster import MockCluster, large_cluster, simulate_clock
 from tests.restore.recovery import repairer
 

@@ -11,8 +11,8 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from snapkit import Client
-from snapkit.restore.clients.running_jobs import Allocation
-from snapkit.restore.clients.singleton_wait import NewerTasks
+from snapkit.restore.clients.job_watch_result import Allocation
+from snapkit.restore.clients.wait_for_removed_tasks import NewerTasks
 from snapkit.restore.journal import read
 from snapkit.restore.restore import apply, plan, resume
 from tests.restore.terminal import END_OF_INPUT, HANG_UP, at_terminal

@@ -14,8 +14,8 @@ from snapkit._internal.schema.types import BY_TABLE, Type, fields, releases
 from snapkit.client.client import ApiResponse
 from snapkit.restore import recover as module
 from snapkit.restore.objects.api_objects import ApiObject, api_objects, job_body
-from snapkit.restore.objects.comparison import differences, unsupported_fields
 from snapkit.restore.objects.job_files import flags_as_hcl, submission_of
+from snapkit.restore.objects.live_differences import differences, unsupported_fields
 from snapkit.restore.objects.object_files import write_files
 from snapkit.restore.objects.selection import TABLES
 from snapkit.restore.recover import RecoverError, recover

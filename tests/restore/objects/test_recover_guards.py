@@ -14,7 +14,7 @@ from snapkit.restore.objects.live_objects import find_live
 from snapkit.restore.objects.object_files import ObjectFile, write_files
 from snapkit.restore.objects.sources import CopyWarning
 from snapkit.restore.objects.sticky_jobs import STICKY_FILE_NOTE
-from snapkit.restore.objects.target import Target
+from snapkit.restore.objects.target_region import Target
 from snapkit.restore.recover import RecoverError, changed_objects, matching
 from tests.cli import failed, run
 from tests.restore.accidents import live

@@ -4,9 +4,9 @@ import pytest
 
 import snapkit
 from snapkit.restore import procedure
-from snapkit.restore.clients.unreachable import find_orphans, orphan_findings
-from snapkit.restore.planning.node_effects import RemovedDisk
-from snapkit.restore.state.session import RestoreSession
+from snapkit.restore.clients.orphaned_allocations import find_orphans, orphan_findings
+from snapkit.restore.planning.job_effect_prediction import RemovedDisk
+from snapkit.restore.upload.session import RestoreSession
 from tests.restore.node_states import WRITTEN, alloc, job
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR
 from tests.support import samples
@@ -111,7 +111,7 @@ def test_a_disk_that_an_earlier_plan_saved_is_unpacked_before_the_repair_and_nev
     recovery.upload()
     monkeypatch.setattr(RestoreSession, "states", {"before": recovery.session.sent})
     monkeypatch.setattr(
-        "snapkit.restore.sticky.saved_data.removed_disks",
+        "snapkit.restore.sticky_disks.saved_data.removed_disks",
         lambda *_: [RemovedDisk(("default", "db"), "new", dead, "n0", True)],
     )
     unpack, repair = recovery.check()

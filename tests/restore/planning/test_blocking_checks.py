@@ -8,8 +8,8 @@ import pytest
 import snapkit
 from snapkit.emulator.server import Faults
 from snapkit.errors import TargetExistsError
-from snapkit.restore.planning import impact, preflight, preflight_inputs
-from snapkit.restore.planning.node_effects import DATA_LOST, job_effects
+from snapkit.restore.planning import object_effects, preflight, preflight_inputs
+from snapkit.restore.planning.job_effect_prediction import DATA_LOST, job_effects
 from snapkit.restore.planning.preflight_inputs import RegionServer
 from snapkit.restore.restore import RestoreError
 from tests.restore import node_states
@@ -125,7 +125,7 @@ def test_the_id_of_a_plan_changes_with_a_second_write_of_the_same_field(small):
     def plan_id(index):
         live = samples.archive({"jobs": [job("web", Meta={"release": str(index)}, JobModifyIndex=index)]})
         with snapkit.open(live) as now, snapkit.open(samples.archive({})) as backup:
-            return replace(small.plan, effects=tuple(impact.effects(now, backup))).id
+            return replace(small.plan, effects=tuple(object_effects.effects(now, backup))).id
 
     assert plan_id(5) != plan_id(6)
 
@@ -147,6 +147,6 @@ def test_a_plan_masks_the_secrets_in_changed_fields():
         return snapkit.open(node_states.state([alloc("a", web)]))
 
     with state("hunter2") as live, state("hunter3") as backup:
-        (effect,) = impact.effects(live, backup)
+        (effect,) = object_effects.effects(live, backup)
         shown = effect.values + repr(job_effects(live, backup, ()))
     assert "hunter" not in shown

@@ -8,12 +8,12 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.restore.planning.job_effect import JobEffect, Relocation
-from snapkit.restore.planning.node_effects import DATA_LOST
+from snapkit.restore.planning.job_effect_prediction import DATA_LOST
+from snapkit.restore.planning.job_effect_types import JobEffect, Relocation
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_relocations import relocation_lines
 from snapkit.restore.screens.plan_screen import plan_screen
-from snapkit.restore.state.absent_clients import stranded_jobs
+from snapkit.restore.upload.after.stranded_jobs import stranded_jobs
 from tests.conftest import ROOT
 from tests.restore.plans import displays, plan_of, rows
 from tests.restore.restoring import client_of, found

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import snapkit
-from snapkit.restore.planning.impact import effects
+from snapkit.restore.planning.object_effects import effects
 from tests.cli import run
 from tests.diff.scheduled_jobs import AFTER, BEFORE, ORDERS, PARENT, PURGED, RUN, saved
 

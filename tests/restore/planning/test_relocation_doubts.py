@@ -4,7 +4,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.health.cluster_state import ClusterState
-from snapkit.restore.planning.job_effect import JobEffect
+from snapkit.restore.planning.job_effect_types import JobEffect
 from snapkit.restore.planning.relocation import Relocator
 from snapkit.restore.screens.plan_relocations import relocation_lines
 from tests.support import samples

@@ -6,13 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from snapkit.cli.restore_dialog import TerminalDialog
+from snapkit.cli.commands.restore_dialog import TerminalDialog
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.screens.lines import Line, laid_out
 from snapkit.restore.screens.outcome_screen import finding_lines
-from snapkit.restore.sticky.arrival import Arrival
-from snapkit.restore.sticky.disk_list import DiskRecord, SavedDisk
+from snapkit.restore.sticky_disks.arrival import Arrival
+from snapkit.restore.sticky_disks.disk_list import DiskRecord, SavedDisk
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR, offered, shown
 
 

@@ -14,17 +14,17 @@ import pytest
 import snapkit
 from snapkit._internal.remedies import advice_for
 from snapkit.checks.registry import CHECKS as FILE_CHECKS
-from snapkit.cli import restore_plan
-from snapkit.cli.restore_plan import Request
+from snapkit.cli.commands import restore_plan
+from snapkit.cli.commands.restore_plan import Request
 from snapkit.findings import Finding
 from snapkit.restore import messages
-from snapkit.restore.planning.impact import MANAGED, VOLUME_MESSAGES, Effect
-from snapkit.restore.planning.node_effects import DATA_LOST
-from snapkit.restore.planning.node_findings import JOB_CHECKS, node_findings
+from snapkit.restore.planning.job_effect_findings import JOB_CHECKS, node_findings
+from snapkit.restore.planning.job_effect_prediction import DATA_LOST
+from snapkit.restore.planning.object_effects import MANAGED, VOLUME_MESSAGES, Effect
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.screens.plan_screen import plan_screen, rollback_screen
-from snapkit.restore.sticky.disk_commands import HEADER, write_beside
-from snapkit.restore.sticky.script import StickyScript
+from snapkit.restore.sticky_disks.disk_commands import HEADER, write_beside
+from snapkit.restore.sticky_disks.script import StickyScript
 from tests.conftest import path_of
 from tests.containers import manual
 from tests.restore.node_states import BACKUP, DB, WRITTEN, alloc, job, of_check, state

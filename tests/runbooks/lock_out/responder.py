@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from snapkit import Client, LostToken
 from snapkit.runbooks import runbook
-from snapkit.runbooks.lock_out import steps
+from snapkit.runbooks.steps.lost_token import lock_out_step
 from snapkit.runbooks.verdict import Table
 
 READS_VARIABLES = 'namespace "default" { variables { path "*" { capabilities = ["read"] } } }'
@@ -34,7 +34,7 @@ def insist(prompt):
 
 
 def answer_with(monkeypatch, answer):
-    monkeypatch.setattr(steps, "ask", answer)
+    monkeypatch.setattr(lock_out_step, "ask", answer)
     monkeypatch.setattr(runbook, "ask", insist)
 
 
@@ -84,7 +84,7 @@ def die_at(moment):
         return response
 
     Client._request = fatal_request
-    steps.ask = runbook.ask = obey
+    lock_out_step.ask = runbook.ask = obey
 
 
 def new_tokens(work):

@@ -4,12 +4,12 @@ import pytest
 
 import snapkit
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.runbooks.lock_out.check_details import health_part, keys_part
-from snapkit.runbooks.lock_out.differences import differences
-from snapkit.runbooks.lock_out.jobs import down_jobs, jobs_that_ran
-from snapkit.runbooks.lock_out.leftovers import OldAllocations
-from snapkit.runbooks.lock_out.root_keys import old_keys
-from snapkit.runbooks.lock_out.situation import Situation
+from snapkit.runbooks.steps.lost_token.check_details import health_part, keys_part
+from snapkit.runbooks.steps.lost_token.compared_states import Situation
+from snapkit.runbooks.steps.lost_token.differences import differences
+from snapkit.runbooks.steps.lost_token.down_jobs import down_jobs, jobs_that_ran
+from snapkit.runbooks.steps.lost_token.old_root_keys import old_keys
+from snapkit.runbooks.steps.lost_token.remaining_access import OldAllocations
 from tests.conftest import ROOT
 from tests.support import samples
 

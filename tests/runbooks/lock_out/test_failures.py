@@ -16,7 +16,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit._internal.time_units import DAY
-from snapkit.runbooks.tokens import has_management_rights
+from snapkit.runbooks.engine.tokens_in_backup import has_management_rights
 from snapkit.runbooks.verdict import StepFailedError
 from tests.runbooks.lock_out import responder
 from tests.runbooks.lock_out.responder import (
@@ -224,7 +224,7 @@ def test_a_run_continues_after_midnight_and_a_second_one_spares_new_tokens(site,
     keys = site.keys(site.ann)
     with monkeypatch.context() as patch:
         patch.setattr("snapkit.runbooks.runbook.format_date", lambda _: "2001-01-01")
-        patch.setattr("snapkit.runbooks.lock_out.procedure.ways_in", lose_the_connection)
+        patch.setattr("snapkit.runbooks.steps.lost_token.lock_out_writes.ways_in", lose_the_connection)
         with pytest.raises(StepFailedError, match="was lost"):
             run_cells("lost-token", **given)
     assert not site.works(site.ann)

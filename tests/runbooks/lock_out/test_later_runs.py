@@ -10,7 +10,7 @@ import pytest
 
 import snapkit
 from snapkit import Client
-from snapkit.runbooks.lock_out import steps
+from snapkit.runbooks.steps.lost_token import lock_out_step
 from snapkit.runbooks.verdict import Table
 from tests.restore.restoring import CONFIRM, THURSDAY
 from tests.runbooks.lock_out.responder import (
@@ -296,7 +296,7 @@ def test_the_runbooks_own_tokens_are_not_missed_but_their_namesakes_are(admin, m
     assert "on-call (management)" not in str(rows_of(run.finish(), "State"))
     assert "on-call" in missing_tokens(run)
 
-    monkeypatch.setattr(steps, "ask_question", lambda *_: "lock out")
+    monkeypatch.setattr(lock_out_step, "ask_question", lambda *_: "lock out")
     states = str(rows_of(run_all(admin).finish(), "State"))
     assert "on-call (management)" not in states
     assert "token lock-out" not in states

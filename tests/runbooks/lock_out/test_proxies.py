@@ -4,8 +4,8 @@ import pytest
 
 import snapkit
 from snapkit.client.cluster_errors import ServerError
-from snapkit.runbooks.lock_out.old_releases import KEYRING_SINCE, is_unsupported
-from snapkit.runbooks.lock_out.root_keys import live_keys
+from snapkit.runbooks.steps.lost_token.old_releases import KEYRING_SINCE, is_unsupported
+from snapkit.runbooks.steps.lost_token.old_root_keys import live_keys
 from tests.restore.restoring import FRIDAY, client_of
 from tests.runbooks.lock_out.responder import answer_with, before_lock_out, new_secret, obey, put_policy, token_names
 from tests.runbooks.responses import responding
@@ -100,6 +100,6 @@ def test_the_next_run_rotates_the_key(tmp_path, monkeypatch):
 def test_the_check_doubts_a_record_that_a_real_server_cannot_rotate(cluster, monkeypatch, is_served):
     run = before_lock_out(cluster.address, cluster.token, "work")
     run.lock_out()
-    monkeypatch.setattr("snapkit.runbooks.lock_out.check_step.is_served_snapshot", lambda _: is_served)
+    monkeypatch.setattr("snapkit.runbooks.steps.lost_token.check_step.is_served_snapshot", lambda _: is_served)
     tasks = run.check_lock_out().todo
     assert any("root keys" in task for task in tasks) != is_served

@@ -7,8 +7,8 @@ import pytest
 
 from snapkit import Client
 from snapkit._internal.time_units import DAY
-from snapkit.runbooks.lock_out.root_keys import live_keys
-from snapkit.runbooks.tokens import has_management_rights
+from snapkit.runbooks.engine.tokens_in_backup import has_management_rights
+from snapkit.runbooks.steps.lost_token.old_root_keys import live_keys
 from tests.runbooks.lock_out.responder import answer_with, before_lock_out, insist, new_secret, token_names
 from tests.runbooks.running import plain_commands, shell
 from tests.support.agents import until

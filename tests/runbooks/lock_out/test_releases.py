@@ -5,7 +5,7 @@ import pytest
 from snapkit import Client
 from snapkit._internal.model.acl import Policy
 from snapkit.client.typed_reads import get_as
-from snapkit.runbooks.lock_out.reduction import is_way_in
+from snapkit.runbooks.steps.lost_token.policy_reduction import is_way_in
 from tests.runbooks.lock_out.responder import (
     answer_with,
     before_lock_out,

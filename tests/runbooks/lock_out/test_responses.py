@@ -7,14 +7,14 @@ from snapkit._internal.model.acl import AttachedTasks, Policy, Role
 from snapkit._internal.model.decoding import read
 from snapkit._internal.schema.codec import pack
 from snapkit.client.cluster_errors import ClusterError
-from snapkit.runbooks.live_tokens import live_tokens, own_accessor, put_token
-from snapkit.runbooks.lock_out.check_details import allocations_part, keys_part, newer_tokens_table
-from snapkit.runbooks.lock_out.leftovers import old_allocations
-from snapkit.runbooks.lock_out.removed import TOKENS, AclObject
-from snapkit.runbooks.lock_out.root_keys import old_keys, prepublished_keys
-from snapkit.runbooks.lock_out.way_back import _may_serve
-from snapkit.runbooks.lock_out.ways_in import ways_in
-from snapkit.runbooks.lock_out.work_files import read_record
+from snapkit.runbooks.steps.live_tokens import live_tokens, own_accessor, put_token
+from snapkit.runbooks.steps.lost_token.access_without_token import ways_in
+from snapkit.runbooks.steps.lost_token.bring_back_plan import _may_serve
+from snapkit.runbooks.steps.lost_token.check_details import allocations_part, keys_part, newer_tokens_table
+from snapkit.runbooks.steps.lost_token.old_root_keys import old_keys, prepublished_keys
+from snapkit.runbooks.steps.lost_token.remaining_access import old_allocations
+from snapkit.runbooks.steps.lost_token.removed_objects import TOKENS, AclObject
+from snapkit.runbooks.steps.lost_token.work_files import read_record
 from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import THURSDAY
 from tests.runbooks.lock_out.responder import READS_NODES, answer_with, before_lock_out, obey, token_names

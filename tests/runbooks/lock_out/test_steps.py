@@ -8,9 +8,9 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.analysis.access.lock_out_tokens import token_name
-from snapkit.runbooks.lock_out import procedure
-from snapkit.runbooks.lock_out.leftovers import OldAllocations
-from snapkit.runbooks.lock_out.work_files import read_record, token_file_lock, write_record
+from snapkit.runbooks.steps.lost_token import lock_out_writes
+from snapkit.runbooks.steps.lost_token.remaining_access import OldAllocations
+from snapkit.runbooks.steps.lost_token.work_files import read_record, token_file_lock, write_record
 from snapkit.runbooks.verdict import StepFailedError
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, THURSDAY
@@ -105,7 +105,7 @@ def test_the_name_of_a_token_does_not_prove_a_lock_out(run):
     ("name", "error"), [("again", "5 rounds"), ("lock-out 0123abcd (running)", "Another lock-out")]
 )
 def test_tokens_that_keep_appearing_stop_it(run, monkeypatch, name, error):
-    monkeypatch.setattr(procedure, "ways_in", lambda client: new_secret(client, name) and [])
+    monkeypatch.setattr(lock_out_writes, "ways_in", lambda client: new_secret(client, name) and [])
     with pytest.raises(StepFailedError, match=f"HALF DONE.*{error}"):
         run.lock_out()
     assert name in token_names(run.client_with(saved_secret("work")))
@@ -283,8 +283,8 @@ def test_a_backup_without_management_tokens_serves_for_practice(monkeypatch):
 
 @pytest.mark.essential
 def test_no_token_is_deleted_before_the_new_one_is_accepted(cluster, run, monkeypatch):
-    monkeypatch.setattr("snapkit.runbooks.lock_out.procedure.has_management_rights", lambda _: False)
-    monkeypatch.setattr("snapkit.runbooks.lock_out.procedure.REPLICATION_TIMEOUT", 0)
+    monkeypatch.setattr("snapkit.runbooks.steps.lost_token.lock_out_writes.has_management_rights", lambda _: False)
+    monkeypatch.setattr("snapkit.runbooks.steps.lost_token.lock_out_writes.REPLICATION_TIMEOUT", 0)
     with pytest.raises(StepFailedError, match="does not accept the new token"):
         run.lock_out()
     assert cluster.changes == 1

@@ -13,7 +13,7 @@ import snapkit
 from snapkit import Client
 from snapkit._internal.schema.codec import pack
 from snapkit.runbooks import runbook
-from snapkit.runbooks.lock_out.removed import AclObject
+from snapkit.runbooks.steps.lost_token.removed_objects import AclObject
 from tests.conftest import ROOT
 from tests.restore.restoring import THURSDAY
 from tests.runbooks.lock_out.responder import (

@@ -7,10 +7,10 @@ import pytest
 import snapkit
 from snapkit import Client, SnapshotError
 from snapkit.restore.planning.preflight_inputs import RegionServer
-from snapkit.runbooks.lock_out import check_step
-from snapkit.runbooks.lock_out.leftovers import old_nodes
-from snapkit.runbooks.lock_out.situation import Situation
-from snapkit.runbooks.lock_out.work_files import LockOutRecord
+from snapkit.runbooks.steps.lost_token import check_step
+from snapkit.runbooks.steps.lost_token.compared_states import Situation
+from snapkit.runbooks.steps.lost_token.remaining_access import old_nodes
+from snapkit.runbooks.steps.lost_token.work_files import LockOutRecord
 from tests.restore.restoring import CONFIRM, THURSDAY
 from tests.runbooks.lock_out.responder import answer_with, obey, rows_of, stop_allocations
 from tests.runbooks.running import run_cells

@@ -1,0 +1,101 @@
+"""Lists the user actions with their details, as objects and as a DataFrame."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
+from typing import TYPE_CHECKING
+
+from snapkit._internal.display.frame_layout import with_layout
+from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.display.text import told_apart
+from snapkit._internal.parameters import normalize_arguments
+from snapkit.analysis.actions.detail_for_rules import Describer
+from snapkit.analysis.actions.discarded_backups import enter_kept_series
+from snapkit.analysis.actions.display import ActionFormatter, ActionText
+from snapkit.analysis.actions.ledger import all_snapshots, ledger
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.actions.summary_for_rules import author_of, names_of_tokens, summary
+from snapkit.analysis.actions.times import ActionTimes
+from snapkit.analysis.log import Log, LogSource, enter_log
+from snapkit.analysis.records.one_cluster import require_one_cluster
+from snapkit.snapshot import Snapshot, Snapshots
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+
+@normalize_arguments
+def actions(*snapshots: Snapshots, log: LogSource | None = None, reveal: bool = False) -> pd.DataFrame:
+    """Return the user actions, one row each.
+
+    Args:
+        snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
+        log: The Raft log of one of its servers: its path, or an open log. It adds exact times and authors.
+        reveal: Show secrets in the summaries.
+
+    Returns:
+        Time, TimeEarliest, TimeLatest (datetime64[ns, UTC]; Time is NaT if only the window is known), Token (str; its
+        name, empty if unknown), Action, Table (str), Key (object; tuples), Summary (str; a sentence without its
+        subject), Accessor (str), Index (UInt64; without a log, that of a deletion or of a changed node is the highest
+        possible one), Rights (boolean; whether it changed permissions), Consequences (Int64; how many evaluations and
+        allocations followed from it), Author (str; the token's name, `task of shop/deployer`, `node c1`, `Nomad` or
+        `unknown`), Description (str; a whole sentence and all details, for people: its wording may change). In order
+        of time.
+
+        `itertuples()` calls the row's number `Index` too, and renames this column. Use `itertuples(index=False)`.
+
+    Raises:
+        SnapshotError: A snapshot can't be read, or they are from different clusters.
+    """
+    with ExitStack() as stack:
+        opened = enter_kept_series(stack, snapshots)
+        log = enter_log(stack, log, opened)
+        found, tokens = find_actions(opened, log, reveal=reveal), names_of_tokens(opened, log)
+        formatter = ActionFormatter(opened or all_snapshots(opened, log), told_apart(tokens), reveal)
+        return with_descriptions(frame_of(found, tokens, ActionTimes(opened)), map(formatter.format, found))
+
+
+def with_descriptions(frame: pd.DataFrame, texts: Iterable[ActionText]) -> pd.DataFrame:
+    """Return a frame of actions with the last column Description, which its display shows in place of Summary."""
+    described = frame.assign(Description=[text.one_line() for text in texts])
+    described["Description"] = described["Description"].astype(frame["Summary"].dtype)
+    return with_layout(described, ("Time", "Author", "Description"))
+
+
+def frame_of(actions: Sequence[Action], tokens: Mapping[str, str], times: ActionTimes) -> pd.DataFrame:
+    """Return actions as `actions()` does, without Description."""
+    columns = {
+        "Time": TIME, "TimeEarliest": TIME, "TimeLatest": TIME, "Token": "str", "Action": "str", "Table": "str",
+        "Key": "object", "Summary": "str", "Accessor": "str", "Index": "UInt64", "Rights": "boolean",
+        "Consequences": "Int64", "Author": "str",
+    }  # fmt: skip
+    rows = [
+        (each.time, earliest, latest, tokens.get(each.accessor, ""), each.action.value, each.table, each.key,
+         summary(each, tokens), each.accessor, each.index, each.changes_permissions, each.consequences,
+         author_of(each, tokens))
+        for each, (earliest, latest) in zip(actions, times.windows(actions), strict=True)
+    ]  # fmt: skip
+    return typed_frame(columns, rows, main=("Time", "Author", "Summary"))
+
+
+def find_actions(
+    snapshots: Sequence[Snapshot],
+    log: Log | None = None,
+    *,
+    reveal: bool = False,
+    between: bool = False,
+    routine: bool = False,
+    selection: Selection = ALL,
+) -> list[Action]:
+    """Return the user actions in order, with their changes in `detail`. See `ledger()` for the filters."""
+    require_one_cluster(snapshots, log)
+    describer = Describer(snapshots or all_snapshots(snapshots, log), reveal)
+    undescribed = ledger(snapshots, log, between=between, routine=routine, selection=selection)
+    return [describer.describe(action) for action in undescribed]
+
+
+#: Returns the user actions after the first snapshot. With only one snapshot, returns all actions in it.
+find_actions_between = partial(find_actions, between=True)

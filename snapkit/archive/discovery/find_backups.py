@@ -1,0 +1,328 @@
+"""Finds the backups in directories and buckets, for all commands, notebooks and runbooks.
+
+A file that the user names, or that a pattern matches, is a backup. In a directory, the content decides:
+
+| content | is a backup |
+| --- | --- |
+| a Nomad snapshot, also compressed or in an archive | always |
+| recognisably another product's | never |
+| encrypted, or unreadable | if its name suggests it, or if the directory has no other backup |
+| nothing, zeros or text, as after a failed save | if its name ends like `.snap`, `.snapshot` or `.snap.gz` |
+| anything else | if its name ends in `.snap` or `.snap.age` |
+
+A failed save can have any suffix. So the last three kinds are also backups if only a date or a number tells their
+path from that of a backup.
+
+`find_backups()` returns all of these, for those who verify files. `choose_backups()` leaves out the copies that snapkit
+wrote, for those who use a backup as the state of a cluster.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import NamedTuple
+
+from snapkit._internal.frozen_states import Save, outdated_paths
+from snapkit._internal.remedies import remedy
+from snapkit._internal.shortening import listed_names
+from snapkit._internal.time_units import SECOND
+from snapkit.archive.backup_name_patterns import series_of, shape_of
+from snapkit.archive.copy_marks import SAFETY, kind_of_copy, without_copies
+from snapkit.archive.data_directory import find_data_directory
+from snapkit.archive.discovery.backups_deep_in_tar_zip import search_bundle
+from snapkit.archive.discovery.unreadable_files import SNAPSHOT_SUFFIX, BackupNames
+from snapkit.archive.io import age_encryption
+from snapkit.archive.io.file_listing import BackupAccess, Location, is_named, list_files
+from snapkit.archive.model import BLOCK, STATE, created_milliseconds, created_time
+from snapkit.archive.raft_snapshots import newest_copy
+from snapkit.archive.safety_snapshots import safety_snapshots
+from snapkit.archive.wrappers.not_a_snapshot import foreign_encryption
+from snapkit.archive.wrappers.sniffing import HEAD, Header, bytes_needed, sniff
+from snapkit.errors import SnapshotError, SourceError, as_sentence
+
+PARALLEL_REQUESTS = 16
+_TIME_OF_FETCH = re.compile(r"-(\d{8}T\d{6})Z-[^/]*$")
+#: Nomad, browsers and other tools rename such a file when it is complete.
+_UNFINISHED = (
+    *(".tmp", ".temp", ".part", ".partial", ".filepart"),
+    *(".crdownload", ".download", ".opdownload", "_.gstmp", ".aria2"),
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Found:
+    """The backups in some sources, and the other files in their directories."""
+
+    backups: list[Location]
+    headers: dict[str, Header]  # by path, of the files that were sniffed
+    others: list[Location]
+    copies: dict[str, str] = field(default_factory=dict)  # what `choose_backups()` left out: a file's name -> its kind
+
+    @property
+    def by_content(self) -> frozenset[str]:
+        """The paths of the backups that neither a suffix nor a pattern identifies."""
+        return frozenset(file.path for file in self.backups if file.found_by == "content")
+
+    @property
+    def foreign(self) -> list[Location]:
+        """The snapshots of Consul and Vault among the other files."""
+        return [file for file in self.others if self.headers[file.path].kind == "foreign"]
+
+    @property
+    def note(self) -> str:
+        """Sentences about the other files, and about directories with the name of a backup. Empty without any."""
+        return f"{self.others_note} {self.directories_note}".strip()
+
+    @property
+    def directories_note(self) -> str:
+        """A sentence for each URL that was read as an object, although the user may have meant a directory."""
+        return " ".join(
+            f"{file.file} is an object. To read the directory of the same name, specify {file.file}/."
+            for file in self.backups
+            if file.is_also_directory
+        )
+
+    @property
+    def others_note(self) -> str:
+        """A sentence about the other files. Empty if there are none."""
+        count = len(self.others)
+        if not count:
+            return ""
+        unknown = [file for file in self.others if self.headers[file.path].kind == "opaque"]
+        text = f"Passed over {count:,} other file{'s' if count > 1 else ''}: {_list_file_names(self.others)}."
+        if unknown:
+            text += f" Encrypted or unreadable: {_list_file_names(unknown)}."
+        if states := [file for file in self.others if file.path.endswith(f"/{STATE}")]:
+            text += f" Unpacked, and not read: {_list_file_names(states)}."
+        if partly := [file for file in self.others if self.headers[file.path].is_partly_searched]:
+            text += f" Too large to search to the end: {_list_file_names(partly)}. To read such an archive, name it."
+        if dumps := [file for file in self.others if self.headers[file.path].kind == "dump"]:
+            text += (
+                f" Nomad can't restore the JSON dump of `nomad operator snapshot state` in {_list_file_names(dumps)}. "
+                "Back up the snapshot itself."
+            )
+        return text
+
+    @property
+    def copies_note(self) -> str:
+        """A sentence about the copies that were left out. Empty if there are none."""
+        if not self.copies:
+            return ""
+        names = [f"{name} ({kind})" for name, kind in self.copies.items()]
+        return f"Not counted as backups: {listed_names(names)}."
+
+    def with_all_headers(self) -> Found:
+        """Return the result with the headers of the files that the user named too."""
+        missing = [file for file in self.backups if file.path not in self.headers]
+        return replace(self, headers=self.headers | read_headers(missing))
+
+    def without_server_files(self) -> Found:
+        """Return the result without what only looks like a backup in a server's directory, such as a tar of raft/."""
+        backups = []
+        for file in self.backups:
+            header = self.headers[file.path]
+            is_only_unreadable = header.kind == "opaque" and not header.is_age and not _is_backup(file, header)
+            if file.found_by == "suffix" or not (is_only_unreadable or "CRC" in header.meta):
+                backups.append(file)
+        return replace(self, backups=backups)
+
+    def safety_snapshots(self) -> frozenset[str]:
+        """Return the paths of the backups that a journal names as a safety snapshot."""
+        journals = [file for file in self.others if self.headers[file.path].kind == "journal"]
+        return safety_snapshots(self.backups, journals)
+
+    def saves(self, files: Sequence[Location]) -> list[Save]:
+        """Return which state each file has, if its header shows that."""
+        saves = []
+        for file in files:
+            meta = self.headers[file.path].meta
+            time = created_milliseconds(str(meta.get("ID", "")))
+            servers = frozenset(str(server.get("ID")) for server in meta.get("Configuration", {}).get("Servers") or ())
+            if time and meta.get("Index"):
+                saves.append(Save(file.path, servers, time, meta["Index"], meta.get("Term")))
+        return saves
+
+    def time_of(self, file: Location) -> datetime:
+        """Return when a backup was taken. Without a header, the time in its name, or else when it was modified."""
+        taken = created_time(str(self.headers[file.path].meta.get("ID", "")))
+        if taken is None and (named := _TIME_OF_FETCH.search(file.path)):  # A copy has a new modification time.
+            with suppress(ValueError):
+                taken = datetime.fromisoformat(f"{named[1]}.999Z")  # In doubt, it is the newer one.
+        return taken or datetime.fromtimestamp((file.modified or 0) / SECOND, UTC)
+
+
+def why_not_checked(file: Location) -> str:
+    """Return why snapkit can't check a backup, such as its encryption with GnuPG. Otherwise ""."""
+    return foreign_encryption(file.head(BLOCK))
+
+
+def why_not_read(file: Location, header: Header) -> str:
+    """Return why the header of a file shows no snapshot, as a sentence."""
+    try:
+        reason = age_encryption.why_unread(header.error) if header.error else why_not_checked(file)
+    except SourceError as error:
+        reason = error.message
+    return as_sentence(reason or "It is damaged, or the result of a failed save.")
+
+
+def why_not_decrypted(file: Location) -> str:
+    """Return the same as `why_not_checked()`, but also for a file of age if there is no identity."""
+    head = file.head(BLOCK)
+    if age_encryption.is_encrypted(head) and file.access.identity is None:
+        return f"Not checked, because it is encrypted with age. {as_sentence(remedy('give_identity'))}"
+    return foreign_encryption(head)
+
+
+def _list_file_names(files: Sequence[Location]) -> str:
+    return listed_names([file.file for file in files])
+
+
+def find_backups(
+    sources: Sequence[str],
+    access: BackupAccess,
+    *,
+    recursive: bool = True,
+    is_known: Callable[[Location], bool] = lambda file: False,
+) -> Found:
+    """Return the backups in files, directories, patterns and URLs. Except for archives, only a file's start is read.
+
+    `is_known` tells which files are backups already, so that they need no request.
+    """
+    files = list_files(sources, access, recursive=recursive)
+    undecided = [file for file in files if file.found_by != "name" and not is_known(file)]
+    headers = read_headers(undecided)
+    backups = {file.path for file in files if file.path not in headers or _is_backup(file, headers[file.path])}
+    usual = set(map(shape_of, backups))
+    for file in undecided:
+        is_likely = not usual or shape_of(file.path) in usual
+        if headers[file.path].is_partly_searched and is_likely:
+            headers[file.path] = search_bundle(
+                file, replace(headers[file.path], is_partly_searched=False), to_the_end=True
+            )
+    backups |= {file.path for file in undecided if _is_backup(file, headers[file.path])}
+    good = [path for path in backups if path not in headers or headers[path].kind == "nomad"]
+    backups.update(_failed_saves(undecided, headers, good))
+    if not backups:
+        backups = {path for path, header in headers.items() if header.kind == "opaque"}
+    return Found(
+        [file for file in files if file.path in backups], headers, [file for file in files if file.path not in backups]
+    )
+
+
+class _Candidate(NamedTuple):
+    path: str
+    copy: str
+    cluster_id: str = ""  # a header lacks it
+
+
+def choose_backups(sources: Sequence[str], access: BackupAccess, *, recursive: bool = True) -> Found:
+    """Return the backups in some sources without the copies, unless a copy is named or there is no original.
+
+    A backup that repeats a frozen state after a newer state was saved counts as a copy.
+    """
+    found = find_backups(sources, access, recursive=recursive).with_all_headers()
+    safety = found.safety_snapshots()
+    candidates = []
+    for file in found.backups:
+        header = found.headers[file.path]
+        if header.kind != "foreign":  # a pattern can match a snapshot of Consul, which is no original
+            kind = SAFETY if file.path in safety else kind_of_copy(header.meta)
+            candidates.append(_Candidate(file.path, kind))
+    left_out = {candidate.path: candidate.copy for candidate in candidates}
+    for candidate in without_copies(candidates):
+        del left_out[candidate.path]
+    counting = [file for file in found.backups if file.path not in left_out]
+    left_out |= dict.fromkeys(outdated_paths(found.saves(counting)), "frozen at an older state")
+
+    backups = []
+    copies = {}
+    for file in found.backups:
+        if file.path in left_out and not is_named(file.path, sources):
+            copies[file.file] = left_out[file.path]
+        else:
+            backups.append(file)
+    return replace(found, backups=backups, copies=copies)
+
+
+def backups_in(folder: Path, *, with_copies: bool = False) -> list[Path]:
+    """Return the backups in a local directory, without those of its subdirectories. None if it can't be listed."""
+    search = find_backups if with_copies else choose_backups
+    try:
+        found = search([str(folder)], BackupAccess(b""), recursive=False)
+    except SourceError:
+        return []
+    return sorted(Path(file.address) for file in found.backups)
+
+
+def is_server_directory(folder: Path) -> bool:
+    """Whether a directory is a server's own, or holds its Raft snapshots. Its files are one state, and not backups."""
+    with suppress(OSError, SnapshotError):
+        if find_data_directory(folder) is not None:
+            return True
+        copy, _ = newest_copy(folder)
+        return copy is not None
+    return False
+
+
+def _is_backup(file: Location, header: Header) -> bool:
+    name = file.path.rpartition("/")[2].lower()
+    if header.kind in ("foreign", "unrelated") or name.endswith(_UNFINISHED):
+        return False
+    if header.kind == "nomad" or file.found_by == "suffix":
+        return True
+    if header.kind == "opaque":
+        return "nomad" in name or ("snap" in name and not re.search("consul|vault", name))
+    return header.kind in ("text", "dump") and SNAPSHOT_SUFFIX.search(name) is not None
+
+
+def _failed_saves(files: Sequence[Location], headers: Mapping[str, Header], good: Collection[str]) -> Iterator[str]:
+    """Yield the paths of the damaged or unreadable files that the script behind the good ones may have left."""
+    shapes = set(map(shape_of, good))
+    names = BackupNames(good)
+    series = set(map(series_of, good))
+    for file in files:
+        header = headers[file.path]
+        if file.path.lower().endswith(_UNFINISHED):
+            continue
+        if header.is_archive:  # On a client, the same script makes archives that never have a snapshot.
+            if series_of(file.path) in series:
+                yield file.path
+        elif header.kind == "opaque":
+            if names.is_of_same_script(file.path):
+                yield file.path
+        elif header.kind in ("text", "dump", "other") and shape_of(file.path) in shapes:
+            yield file.path
+
+
+def read_headers(files: Sequence[Location]) -> dict[str, Header]:
+    """Return the headers of some files, by path."""
+    paths = [file.path for file in files]
+    if not any(file.remote for file in files):
+        return dict(zip(paths, map(_read_header, files), strict=True))
+    from concurrent.futures import ThreadPoolExecutor  # slow to import, and local files need no threads
+
+    pool = ThreadPoolExecutor(PARALLEL_REQUESTS)
+    try:
+        return dict(zip(paths, pool.map(_read_header, files), strict=True))
+    finally:
+        pool.shutdown(cancel_futures=True)  # after Ctrl-C
+
+
+def _read_header(file: Location) -> Header:
+    if file.archived:
+        return Header("opaque")
+    try:
+        head = file.head(HEAD)
+        if len(head) == HEAD and (needed := bytes_needed(head)) > HEAD:
+            head = file.head(needed)
+    except SourceError:  # a full read reports the reason
+        return Header("opaque")
+    header = sniff(head, file.access.identity)
+    if header.is_archive and header.kind != "nomad":
+        return search_bundle(file, header)
+    return header

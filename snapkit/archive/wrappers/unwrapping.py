@@ -1,0 +1,429 @@
+"""Removes wrappers that tools add to a snapshot, such as HTTP headers, base64 or a second compression layer.
+
+`unwrap()` calls `_unwrap_once()` until a snapshot appears, or nothing is recognised. That function tries one step for
+each kind of wrapper. A step returns None if its wrapper is absent. All steps share one `Budget`.
+
+For example, `curl -i --raw` saves a response with its headers, in chunks. The first round removes the headers
+(`_known_prefix()`), the second one joins the chunks (`_http_chunks()`), and the third one finds a plain snapshot.
+"""
+
+from __future__ import annotations
+
+import binascii
+import bz2
+import copy
+import io
+import lzma
+import mmap
+import re
+import stat
+import struct
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from itertools import islice
+from typing import IO, Any, TypeAlias
+
+from snapkit._internal.files import is_pipe
+from snapkit.archive.format.targz import Inflater, TarReader
+from snapkit.archive.io import age_encryption
+from snapkit.archive.io.spool import Spool
+from snapkit.archive.model import (
+    ARCHIVE_BEGIN,
+    BLOCK,
+    CHUNK,
+    GO_GZIP,
+    GZIP_MAGIC,
+    MAX_BUNDLE_MEMBERS,
+    MAX_LAYERS,
+    Limits,
+)
+from snapkit.archive.wrappers.kinds_and_size_limit import Budget, OtherData, Packing, SeveralSaves, Unwrapped
+from snapkit.archive.wrappers.not_a_snapshot import one_line, quoted
+from snapkit.archive.wrappers.plain_snapshots import TAR_MAGIC, inflated, is_plain, time_taken
+from snapkit.archive.wrappers.tar_zip_namesakes import begins_with_namesake
+from snapkit.errors import ArchiveError, LimitError, SnapshotError
+
+_LINK = ""  # stands for the path of a link in a bundle. With its own name, it would look like a failed save
+
+_Data: TypeAlias = bytes | mmap.mmap
+
+
+def unwrap(
+    content: Spool,
+    limits: Limits,
+    stack: ExitStack,
+    other_data: OtherData | None = None,
+    identity: age_encryption.Identity | None = None,
+) -> tuple[Spool, list[str]]:
+    """Return the content without any wrappers, and the name of each wrapper.
+
+    The result is closed with the stack. The outer layers are closed immediately.
+    """
+    names: list[str] = []
+    outer_size = len(content.bytes)
+    budget = Budget(outer_size, limits, identity)
+    budget.other_data = other_data or OtherData()
+    while layer := _unwrap_once(content, budget):
+        name, inner = layer
+        stack.enter_context(inner)
+        content.close()
+        content = inner
+        names.append(name)
+        if len(names) > MAX_LAYERS:
+            raise LimitError(f"The snapshot is wrapped more than {MAX_LAYERS} times.", "", "Unpack the file first.")
+    if len(content.bytes) > outer_size and content.bytes[:2] == GZIP_MAGIC:
+        # Its reader would allow the full ratio once more. The state may have been counted already, so count again.
+        _is_complete(content.bytes, Budget(outer_size, limits))
+    return content, names
+
+
+def _unwrap_once(content: Spool, budget: Budget) -> Unwrapped:
+    """Remove the outermost wrapper."""
+    if layer := _line_ends(content, budget) or _unwrap_concatenated(
+        content, budget
+    ):  # such a file begins like a plain snapshot
+        return layer
+    if is_plain(content.bytes[:BLOCK]):
+        return None
+    return (
+        _known_prefix(content)
+        or _empty_lines(content)
+        or _http_chunks(content)  # these follow headers, which an earlier round removed
+        or _leading_text(content)  # after the known prefixes, because it removes any text
+        or _unwrap_base64(content)
+        or _unwrap_tar(content, budget)
+        or _unwrap_zip(content, budget)
+        or _unwrap_compressed(content, budget)  # after the archives, which can be compressed
+    )
+
+
+# -- does a file begin like a snapshot?
+#
+# - `is_plain()`: it begins like one that Nomad or snapkit wrote. This decides whether to look for a wrapper.
+# - `is_converted_or_joined()`: it does, but needs `unwrap()` nevertheless. To see this, the whole file is searched.
+# - `_may_contain_a_snapshot()`: it is plain, or something that a later step could unwrap. Random bytes are neither.
+
+
+def is_converted_or_joined(stream: IO[bytes], on_chunk: Callable[[], object] | None) -> bool:
+    """Whether a file needs `unwrap()`, although it begins like a plain snapshot.
+
+    This applies if its line feeds were converted or removed, or if it contains several backups. Only files and bytes
+    are searched, and are rewound afterwards. Downloads and pipes are not read. `on_chunk` is called for each chunk,
+    and can raise an exception to cancel.
+    """
+    is_file = isinstance(stream, io.BufferedReader) and not is_pipe(stream)
+    if not (is_file or isinstance(stream, io.BytesIO)):
+        return False
+    start = stream.tell()
+    try:
+        chunk = stream.read(CHUNK)
+        if chunk[:2] != GZIP_MAGIC:
+            return False
+        if _has_converted_lines(chunk) or _has_no_line_feed(chunk):
+            return True
+        searched = chunk[1:]  # without the header of the first backup
+        while GO_GZIP not in searched:
+            chunk = stream.read(CHUNK)
+            if not chunk:
+                return False
+            if on_chunk is not None:
+                on_chunk()
+            searched = searched[1 - len(GO_GZIP) :] + chunk  # a header can span two chunks
+        return True
+    finally:
+        stream.seek(start)
+
+
+# -- backups that were converted or concatenated
+
+
+def _line_ends(content: Spool, budget: Budget) -> Unwrapped:
+    """Undo a lossless conversion from LF to CR LF. Raise an error if all LF were removed, which is irreversible."""
+    data = content.bytes
+    if data[:2] != GZIP_MAGIC:
+        return None
+    if _has_converted_lines(data):
+        return "converted line endings", content.derive([data[:].replace(b"\r\n", b"\n")])
+    if _has_no_line_feed(data) and not _is_complete(data, budget):
+        advice = "Send the file again, with `curl --data-binary` and not `curl -d`."
+        raise ArchiveError("A program removed all line feeds from the archive.", "", advice, check="archive.gzip")
+    return None
+
+
+def _has_converted_lines(data: _Data) -> bool:
+    """Whether all line endings of compressed data are CR LF. With 4 of them, this is no coincidence."""
+    return re.search(rb"(?<!\r)\n", data) is None and len(re.findall(rb"\r\n", data[:CHUNK])) >= 4
+
+
+def _has_no_line_feed(data: _Data) -> bool:
+    """Whether compressed data lack line feeds, although one byte in 256 should be one."""
+    return len(data) > 8192 and data.find(b"\n") == -1
+
+
+def _unwrap_concatenated(content: Spool, budget: Budget) -> Unwrapped:
+    """Return the newest of several concatenated backups, as from `curl … >> FILE`. Truncated ones rank last.
+
+    Each backup begins with a gzip header. But one archive can have several such headers, too: then what follows the
+    second one does not begin like a snapshot.
+    """
+    data, limits = content.bytes, budget.limits
+    starts = [0]
+    if data[:2] == GZIP_MAGIC and _is_gzipped_bundle(data):
+        # gzip stores large compressed members unchanged, so their headers don't begin further backups.
+        first = data.find(GO_GZIP, 1)
+        budget.other_data.never_prune |= first != -1 and data.find(GO_GZIP, first + 1) != -1
+        return None
+    while data[:2] == GZIP_MAGIC and (following := data.find(GO_GZIP, starts[-1] + 1)) != -1:
+        starts.append(following)
+        if len(starts) > limits.members:
+            raise LimitError(f"The file has more than {limits.members} archives.", "", "Split the file first.")
+    if len(starts) == 1:
+        return None
+    parts = [data[begin:end] for begin, end in zip(starts, [*starts[1:], len(data)], strict=True)]
+    # is_plain() is also true of bytes that can't be decompressed.
+    backups = [part for part in parts if inflated(part[:BLOCK]) and is_plain(part[:BLOCK])]
+    if len(backups) < 2:
+        return None
+    # Two downloads of one snapshot have the same time. The later one is complete if the first was interrupted.
+    best = sorted(backups, key=lambda backup: (_is_complete(backup, budget), time_taken(backup)))[-1]
+    newest_time = max(map(time_taken, backups))
+    which = "the newest"
+    if time_taken(best) < newest_time:  # the newest is truncated
+        which = "the newest complete one"
+    return SeveralSaves(f"a file with {len(backups)} backups, of which this is {which}"), content.derive([best])
+
+
+def _is_gzipped_bundle(data: _Data) -> bool:
+    head = data[:BLOCK]
+    return inflated(head)[TAR_MAGIC] == b"ustar" and not is_plain(head)
+
+
+def _is_complete(archive: _Data, budget: Budget) -> bool:
+    """Whether an archive can be decompressed to its end. Raises LimitError if that exceeds the budget."""
+    try:
+        for _ in _gunzip(archive, budget):
+            pass
+    except LimitError:
+        raise
+    except SnapshotError:
+        return False
+    return True
+
+
+# -- text around the archive
+
+MAX_LEADING_TEXT = 64 << 10  # bytes of headers or messages before the archive
+MAX_SMALL_CHUNKS = 100_000  # of HTTP. Each takes more memory than its bytes
+_BINARY_BYTE = re.compile(rb"[\x00-\x08\x0e-\x1a\x1c-\x1f\x7f]")  # a byte that does not occur in text
+#: Prefixes that are always removed. `_leading_text()` removes any text, but only if an archive follows.
+_KNOWN_PREFIXES = {
+    "a leading byte order mark": re.compile(rb"\xef\xbb\xbf"),
+    "leading HTTP headers": re.compile(rb"HTTP/[\d.]+ 200[^\n]*\n(?:[^\r\n]+\r?\n){0,200}\r?\n"),
+}
+_CHUNK_SIZE = re.compile(rb"([0-9A-Fa-f]{1,8})(?:;[^\r\n]*)?\r\n")  # in hex, on a line before each chunk of HTTP
+
+
+def _known_prefix(content: Spool) -> Unwrapped:
+    for name, pattern in _KNOWN_PREFIXES.items():
+        if prefix := pattern.match(content.bytes):
+            return name, content.derive(content.chunks(prefix.end()))
+    return None
+
+
+def _empty_lines(content: Spool) -> Unwrapped:
+    data = content.bytes
+    prefix = re.match(rb"[\r\n]+", data)
+    if prefix is None or not _may_contain_a_snapshot(data[prefix.end() : prefix.end() + BLOCK]):
+        return None
+    return "leading blank lines", content.derive(content.chunks(prefix.end()))
+
+
+def _may_contain_a_snapshot(start: bytes) -> bool:
+    """Whether this begins like a plain snapshot, a tar, or text. The text can be base64, or end before a snapshot."""
+    if is_plain(start) or b"ustar" in start:
+        return True
+    text_end = len(start)
+    if archive := ARCHIVE_BEGIN.search(start):
+        text_end = archive.start()
+    return _BINARY_BYTE.search(start, 0, text_end) is None
+
+
+def _http_chunks(content: Spool) -> Unwrapped:
+    """Decode an HTTP response with chunked transfer encoding."""
+    data, offset = content.bytes, 0
+    spans: list[tuple[int, int]] = []  # where each begins and ends
+    while size := _CHUNK_SIZE.match(data, offset):
+        length = int(size[1], 16)
+        end = size.end() + length
+        if length == 0:
+            break
+        if data[end : end + 2] != b"\r\n" or len(spans) > MAX_SMALL_CHUNKS + offset // BLOCK:
+            return None
+        spans.append((size.end(), end))
+        offset = end + 2
+    if not spans:
+        return None
+    body = (chunk for begin, end in spans for chunk in content.chunks(begin, end))
+    return "a chunked HTTP transfer", content.derive(body)
+
+
+def _leading_text(content: Spool) -> Unwrapped:
+    """Remove the text before the archive, such as a login message, or the headers that wget prints."""
+    data = content.bytes
+    archive = ARCHIVE_BEGIN.search(data, 1, MAX_LEADING_TEXT)
+    if archive is None or _BINARY_BYTE.search(data, 0, archive.start()):
+        return None
+    begin = archive.start()
+    text = data[:begin]
+    last_line = text.rstrip(b"\r\n").rfind(b"\n") + 1
+    if _CHUNK_SIZE.fullmatch(text, last_line):  # such as `8000`. It stays for _http_chunks() in the next round
+        begin = last_line
+    name = f"leading text ({quoted(one_line(text))})"
+    if b"HTTP/" in text:
+        name = "leading HTTP headers"
+    elif b"Content-Disposition" in text:
+        name = "a multipart form"
+    return name, content.derive(content.chunks(begin))
+
+
+#: Base64, also between the lines that `certutil -encode` and OpenSSL add. An archive in hexadecimal is not base64.
+_BASE64 = re.compile(
+    rb"(?:-----BEGIN (?!PGP)[A-Z ]{1,60}-----\r?\n)?(?!(?i:1f8b))([A-Za-z0-9+/\r\n]++={0,2})\s*+"
+    rb"(?:-----END [A-Z ]{1,60}-----\s*+)?"
+)
+
+
+def _unwrap_base64(content: Spool) -> Unwrapped:
+    """Decode base64, also as UTF-16, which PowerShell writes. A short word in its alphabet is not decoded."""
+    data = content.bytes
+    with suppress(ValueError):
+        if data[:2] in (b"\xff\xfe", b"\xfe\xff"):
+            data = data[:].decode("utf-16").encode("ascii")
+        if match := _BASE64.fullmatch(data):
+            decoded = binascii.a2b_base64(match[1])
+            is_bare = match.start(1) == 0  # otherwise it may be a key or a certificate
+            if ARCHIVE_BEGIN.match(decoded) or decoded.startswith(GZIP_MAGIC) or (is_bare and len(decoded) >= BLOCK):
+                return Packing.BASE64, content.derive([decoded])
+    return None
+
+
+# -- archives
+
+
+def _unwrap_tar(content: Spool, budget: Budget) -> Unwrapped:
+    """Unpack a tar archive that is not in Nomad's format."""
+    data = content.bytes
+    chunks: Iterator[bytes | memoryview]
+    has_namesake = False
+    if data[TAR_MAGIC] == b"ustar":
+        name, chunks = Packing.TAR, content.chunks()
+    elif data[:2] == GZIP_MAGIC and inflated(data[:BLOCK])[TAR_MAGIC] == b"ustar":
+        name, chunks = Packing.GZIPPED_TAR, _gunzip(data, budget)
+        has_namesake = begins_with_namesake(inflated(data[:BLOCK]))
+    else:
+        return None
+    from snapkit.archive.wrappers.tar_zip_member_choice import choose_backup  # `inspect` starts faster without it
+
+    tar = TarReader(chunks, budget.limits, is_bundle=True)
+    contents = ((_LINK if tar.is_link else path, body) for path, _, body in tar.members())
+    layer = choose_backup(content, name, contents, budget, repacks=not has_namesake)
+    budget.other_data.never_prune |= has_namesake and layer is not None
+    return layer
+
+
+#: What zipfile raises for a damaged file. RuntimeError: it needs a password. ValueError: a name is not UTF-8.
+ZIP_ERRORS = (zipfile.BadZipFile, RuntimeError, ValueError, OverflowError, OSError, struct.error)
+
+
+def _unwrap_zip(content: Spool, budget: Budget) -> Unwrapped:
+    data, max_members = content.bytes, max(budget.limits.members, MAX_BUNDLE_MEMBERS)
+    if data[:4] != b"PK\3\4":
+        return None
+    from snapkit.archive.wrappers.tar_zip_member_choice import choose_backup  # `inspect` starts faster without it
+
+    too_many = LimitError(f"The zip file has more than {max_members:,} members.", "", "Unpack it first.")
+    # zipfile loads the whole central directory first. Entries of stored inner zip files have the same signature.
+    if any(islice(re.finditer(b"PK\1\2", data), 2 * max_members, None)):
+        raise too_many
+    try:
+        with zipfile.ZipFile(content.open()) as file:
+            if len(file.infolist()) > max_members:
+                raise too_many
+            members = ((_path_of(each), _read_chunks(open_member(file, each), budget)) for each in file.infolist())
+            return choose_backup(content, Packing.ZIP, members, budget)
+    except SnapshotError:
+        raise
+    except ZIP_ERRORS as error:
+        raise ArchiveError(f"The zip file can't be read ({error}).", "byte 0", "Unpack it first.") from error
+
+
+def _path_of(member: zipfile.ZipInfo) -> str:
+    return _LINK if stat.S_ISLNK(member.external_attr >> 16) else member.filename
+
+
+def open_member(file: zipfile.ZipFile, member: zipfile.ZipInfo) -> Any:
+    """Open a member of a zip file. zipfile itself decompresses only deflate in chunks of a limited size."""
+    if member.compress_type in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+        return file.open(member)
+    as_stored = copy.copy(member)
+    as_stored.compress_type, as_stored.file_size = zipfile.ZIP_STORED, member.compress_size
+    del as_stored.CRC  # it covers the decompressed bytes. A snapshot has its own checksums
+    raw = file.open(as_stored)
+    if member.compress_type == zipfile.ZIP_BZIP2:
+        return bz2.BZ2File(raw)
+    if member.compress_type != zipfile.ZIP_LZMA:
+        raise NotImplementedError(f"compression method {member.compress_type}")
+    properties = raw.read(9)[4:]  # after a version and their length. An .lzma file has the size after them
+    has_end_marker = member.flag_bits & 2
+    header = properties + struct.pack("<q", -1 if has_end_marker else member.file_size)
+    return lzma.LZMAFile(io.BytesIO(header + raw.read()), format=lzma.FORMAT_ALONE)
+
+
+# -- compressions
+
+
+def _unwrap_compressed(content: Spool, budget: Budget) -> Unwrapped:
+    data = content.bytes
+    if data[:2] == GZIP_MAGIC:
+        start = inflated(data[:BLOCK])[:BLOCK]
+        if start[TAR_MAGIC] == b"ustar":  # _unwrap_tar() found no backup in it
+            return None
+        if not _may_contain_a_snapshot(start):
+            return None
+        return Packing.GZIP, content.derive(_gunzip(data, budget))
+    for magic, (name, open_) in DECOMPRESSORS.items():
+        if data[: len(magic)] == magic:
+            return name, content.derive(_read_chunks(open_(io.BytesIO(data)), budget))
+    return None
+
+
+def _open_zstd(stream: IO[bytes]) -> Any:
+    import pyarrow as pa
+
+    return pa.CompressedInputStream(stream, "zstd")
+
+
+#: The first bytes of compressed files, with the format and a function that opens the decompressed content.
+DECOMPRESSORS: dict[bytes, tuple[str, Callable[[IO[bytes]], Any]]] = {
+    b"\xfd7zXZ\0": (Packing.XZ, lzma.LZMAFile),
+    b"BZh": (Packing.BZIP2, bz2.BZ2File),
+    b"\x28\xb5\x2f\xfd": (Packing.ZSTD, _open_zstd),
+}
+
+
+def _gunzip(data: _Data, budget: Budget) -> Iterator[bytes]:
+    chunks = (data[at : at + CHUNK] for at in range(0, len(data), CHUNK))
+    return budget.counted(Inflater(chunks, budget.limits).chunks())
+
+
+def _read_chunks(stream: Any, budget: Budget) -> Iterator[bytes]:
+    """Yield the decompressed chunks of a stream, or raise LimitError if it is a decompression bomb."""
+    try:
+        yield from budget.counted(iter(lambda: stream.read(CHUNK), b""))
+    except MemoryError as error:  # the header of xz can request a dictionary of gigabytes
+        raise LimitError("Decompressing the file needs too much memory.", "", "Unpack it first.") from error
+    except (OSError, EOFError, lzma.LZMAError, zlib.error) as error:
+        message = f"The compressed file is damaged ({error})."
+        raise ArchiveError(message, "", "Fetch the file again.", check="archive.damaged") from error

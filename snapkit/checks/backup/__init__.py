@@ -1,0 +1,1 @@
+"""The checks of a snapshot. `checks/verify_file.py` runs them."""

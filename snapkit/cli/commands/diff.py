@@ -1,0 +1,235 @@
+"""The command `diff`, which compares snapshots."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, Literal
+
+import typer
+
+from snapkit._internal.display.html import page, plain_line
+from snapkit._internal.memory import gc_paused
+from snapkit._internal.urls import as_argument
+from snapkit.cli.app import app
+from snapkit.cli.inputs import matching, opened, opened_log, require_free
+from snapkit.cli.options import FILE, Identity, Json, Output, Overwrite, RaftLog, Reveal, Tables, argument, option
+from snapkit.cli.output import echo, json_text, note, output_format, print_prose, write_document
+from snapkit.cli.tables import show_frame
+from snapkit.errors import SnapshotError
+
+if TYPE_CHECKING:
+    from snapkit.analysis.actions import Action
+    from snapkit.analysis.log import Log
+    from snapkit.diff.history import ActionTable
+    from snapkit.diff.result import Changes
+    from snapkit.snapshot import Snapshot
+
+
+@app.subcommand(
+    "diff tuesday.snap wednesday.snap",
+    "diff monday.snap tuesday.snap wednesday.snap --log /var/lib/nomad/server",
+    "diff --all tuesday.snap wednesday.snap",
+    "diff --format html -o changes.html tuesday.snap wednesday.snap",
+    "diff friday.snap --live",
+)
+def diff(
+    files: Annotated[
+        list[str], argument(f"Snapshots of one cluster. Two are compared in the given order. {FILE}", "FILE")
+    ],
+    live: Annotated[bool, option("Compare with the live cluster at NOMAD_ADDR.")] = False,
+    stale: Annotated[bool, option("With --live: allow a stale read, which works without a leader.")] = False,
+    log: RaftLog = None,
+    all_: Annotated[bool, option("List every changed object, field by field.")] = False,
+    table: Tables = None,
+    noise: Annotated[bool, option("With --all: include routine updates, such as heartbeats.")] = False,
+    summary: Annotated[bool, option("Only count the changed objects of each table.")] = False,
+    json_: Json = False,
+    format_: Annotated[Literal["text", "json", "html"] | None, option("Default: text.")] = None,
+    output: Output = None,
+    overwrite: Overwrite = False,
+    reveal: Reveal = False,
+    identity: Identity = None,
+) -> None:
+    """Show user actions between snapshots, permission changes first.
+
+    --all lists every object that was added, removed or changed from the first file to the last. JSON and HTML have both
+    lists. More than two files, a pattern or a single directory are sorted by time. Exits 1 if jobs, nodes, permissions,
+    variables or other user-managed objects differ, so a successful recovery exits 0. With --table, any difference
+    counts.
+    """
+    from snapkit.analysis.actions import find_actions_between
+    from snapkit.analysis.actions.discarded_backups import discarded
+    from snapkit.diff.compare import compare
+
+    fmt = output_format(json_, format_)
+    if summary and (output is not None or fmt == "html"):
+        message = "--summary prints text or JSON to standard output."
+        raise SnapshotError(message, "", "Remove --output and --format.")
+    only_actions = fmt == "text" and output is None and not (all_ or table or noise or summary)
+    has_actions = only_actions or (fmt != "text" and not summary)
+    if log is not None and not has_actions:
+        message = "--log adds times and authors to the list of actions only."
+        raise SnapshotError(
+            message, "", "Use it without --all, --table, --noise, --summary and --output, or add --json."
+        )
+    require_free(overwrite, output, inputs=files)
+    with gc_paused(), ExitStack() as stack:
+        snapshots = _enter_sides(stack, files, live, stale, identity)
+        changes = compare(snapshots[0], snapshots[-1], tables=table, noise=noise, reveal=reveal)
+        # Snapshots of different clusters have no actions in between. The list of changes warns about them.
+        has_actions = has_actions and changes.a.cluster_id == changes.b.cluster_id
+        if has_actions and not only_actions and not _is_one_cluster(snapshots):
+            has_actions = False  # The two ends can still be compared.
+        no_actions = "the snapshots are not from one cluster"
+        if has_actions and (lost := discarded(snapshots)):
+            has_actions = False
+            no_actions = f"a restore onto new servers discarded the state of {lost[-1].meta.source}"
+            note(f"Only the changed objects are listed, because {no_actions}.")
+        done = None
+        if has_actions:
+            raft_log = stack.enter_context(opened_log(log, snapshots))
+            if only_actions:
+                _show_actions(changes, snapshots, raft_log)
+                raise typer.Exit(1 if changes.managed_objects else 0)
+            actions = find_actions_between(snapshots, raft_log, reveal=reveal)
+            done = _action_table(actions, table, snapshots, raft_log, reveal)
+        _note_unused(snapshots, has_actions)
+        if log is not None and not has_actions:
+            note(f"Not used: the Raft log {log}, because {no_actions}.")
+        document = "" if summary else _render_changes(changes, done, fmt)
+    if summary:
+        echo(*changes.finding_list, err=fmt == "json")
+        show_frame(changes.summary, fmt == "json", 0, columns="filled")
+    else:
+        write_document(document, fmt, output, overwrite)
+    if output is not None:
+        echo(f"{output}: {changes.headline}")
+    if len(changes if table else changes.managed_objects):
+        raise typer.Exit(1)
+
+
+def _enter_sides(stack: ExitStack, files: list[str], live: bool, stale: bool, identity: str | None) -> list[Snapshot]:
+    """Open the snapshots of `diff`, the oldest first. Two arguments keep their order, to compare backwards."""
+    from snapkit.analysis.actions.discarded_backups import discarded, without_discarded
+    from snapkit.archive.archive_notes import note_copies
+    from snapkit.archive.path_expansion import has_wildcards
+    from snapkit.snapshot.series import SeriesOpener
+
+    names = []
+    for file in files:
+        if len(files) + live > 1 and not has_wildcards(file):
+            names.append(file)  # One side of the comparison: `opened()` takes a directory's newest snapshot.
+        else:
+            names += matching([file], identity)
+    _require_two(names, live, stale)
+    series = SeriesOpener(len(names) + live)
+    snapshots = [series.add(stack.enter_context(opened(name, identity, notes_copy=False))) for name in names]
+    note_copies([snapshot.archive for snapshot in snapshots])
+    is_pair_of_arguments = len(files) + live == len(names) + live == 2
+    if not is_pair_of_arguments and _is_one_cluster(snapshots):
+        snapshots = _oldest_first(snapshots)
+    if live:
+        from snapkit.client.client import Client
+
+        snapshots.append(stack.enter_context(Client.from_env().snapshot(stale=stale)))
+    if len(snapshots) - len(discarded(snapshots)) < 2:  # A discarded backup can still be one side.
+        return snapshots
+    return without_discarded(snapshots, note)
+
+
+def _is_one_cluster(snapshots: list[Snapshot]) -> bool:
+    return len({snapshot.meta.cluster_id for snapshot in snapshots} - {None}) <= 1
+
+
+def _oldest_first(snapshots: list[Snapshot]) -> list[Snapshot]:
+    """Sort by the time of the state, because the index can start again. A bare state.bin has only an index."""
+    from snapkit._internal.frozen_states import Save, state_times
+    from snapkit.snapshot.cluster_identity import server_ids
+
+    by_index = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+    saves = []
+    for meta in (snapshot.meta for snapshot in snapshots):
+        if meta.taken is None:
+            return by_index
+        milliseconds = round(meta.taken.timestamp() * 1000)
+        saves.append(Save(meta.source, server_ids(meta.servers), milliseconds, meta.index or 0, meta.term))
+    times = state_times(saves)
+    return sorted(by_index, key=lambda snapshot: (times[snapshot.meta.source], snapshot.meta.taken))
+
+
+def _require_two(files: list[str], live: bool, stale: bool) -> None:
+    """Raise SnapshotError if there are not two snapshots to compare."""
+    if len(files) + live < 2:
+        file = shlex.quote(as_argument(files[0]))
+        advice = f"Specify a second snapshot, or --live. Example: snapkit diff {file} --live"
+        raise SnapshotError("There is nothing to compare with.", "", advice)
+    if stale and not live:
+        raise SnapshotError("--stale requires --live.", "", "Add --live.")
+    if files.count("-") > 1:
+        raise SnapshotError("Standard input can be read only once.", "", "Save one of the snapshots as a file.")
+
+
+def _note_unused(snapshots: list[Snapshot], has_actions: bool) -> None:
+    """Name the snapshots that the list of changed objects does not use."""
+    first, *between, last = (snapshot.meta.source for snapshot in snapshots)
+    compared = f"The changed objects are those from {first} to {last}."
+    if between and has_actions:
+        note(f"{compared} Only the actions also use {', '.join(between)}.")
+    elif between:
+        note(f"{compared} Not used: {', '.join(between)}.")
+
+
+def _action_table(
+    actions: list[Action], tables: list[str] | None, snapshots: list[Snapshot], log: Log | None, reveal: bool
+) -> ActionTable:
+    from snapkit.diff.history import ActionTable
+
+    if tables:
+        actions = [action for action in actions if action.table in tables]
+    return ActionTable(actions, snapshots, log, reveal)
+
+
+def _render_changes(changes: Changes, done: ActionTable | None, fmt: str) -> str:
+    """Return the changed objects in a format. JSON and HTML also have the actions, unless these are unknown."""
+    from snapkit.snapshot.export import records
+
+    if fmt == "json":
+        actions = None if done is None else list(records(done.frame))
+        return json_text(changes.to_json() | {"actions": actions}) + "\n"
+    if fmt == "text":
+        return changes.to_text()
+    parts = [changes._html(None)]
+    if done is not None and done.lines:
+        parts += ["<h2>Actions</h2>", done._brief_html(range(len(done.lines)))]
+    return page("snapkit diff", parts)
+
+
+def _show_actions(changes: Changes, snapshots: list[Snapshot], log: Log | None) -> None:
+    """Print the default output: the verdict, then the user actions."""
+    from snapkit.diff.action_screen import ActionScreen
+
+    screen = ActionScreen(changes, snapshots, log, folds=sys.stdout.isatty())  # Scripts search the text in a pipe.
+    lines = list(screen.verdict())
+    for finding in changes.finding_list:
+        if finding.check == "compare.order":  # its advice is about the changed objects
+            advice = 'The changes are listed as they happened, but "added" and "removed" are swapped in the totals.'
+            finding = replace(finding, advice=f"{advice} Pass the earlier snapshot first.")
+        if finding.severity != "note" or not finding.place:  # the actions cover the notes about objects
+            lines.append(str(finding))
+    lines += [*screen.sections(screen.between), "", *screen.surprises(), screen.totals()]
+    if len(changes):
+        lines.append("To list them, add --all.")
+    if screen.has_masked_values:
+        lines.append("Values that may be secret are not shown. To see them, add --reveal.")
+    if screen.between and not changes.managed_objects:
+        files = shlex.join(as_argument(snapshot.meta.source) for snapshot in snapshots)
+        lines.append(f"To assess these changes: snapkit triage {files}")
+    if screen.later and log is not None:
+        lines += ["", f"After {screen.newest}, from the Raft log to index {log.last:,}:"]
+        lines += screen.sections(screen.later)
+    if screen.has_folded:
+        lines += ["", "Repeated changes are only counted in a terminal. To list them, add `| cat` to the command."]
+    print_prose("".join(f"{plain_line(line)}\n" for line in lines))

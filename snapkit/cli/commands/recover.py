@@ -1,0 +1,506 @@
+"""The command `recover`, which gets single objects back from a backup."""
+
+from __future__ import annotations
+
+import re
+import sys
+import warnings
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from snapkit._internal.display.shell import shell_line
+from snapkit._internal.display.text import counted, joined, key_text, listed
+from snapkit._internal.schema.types import BY_TABLE, table_name
+from snapkit._internal.urls import as_argument
+from snapkit.cli.app import app
+from snapkit.cli.inputs import note_gaps, opened
+from snapkit.cli.options import File, Identity, Json, Keystore, argument, as_tables, option
+from snapkit.cli.output import echo, note, print_json, printable, prompt
+from snapkit.errors import NotInSnapshotError, SnapshotError
+
+if TYPE_CHECKING:
+    from snapkit.client.client import Client
+    from snapkit.restore.objects.object_files import ObjectFile
+    from snapkit.restore.objects.selection import Omitted
+    from snapkit.restore.recover import Recovery
+    from snapkit.snapshot import Snapshot
+
+
+#: Action -> its symbol, and its description in a dry run.
+ACTIONS = {
+    "create": ("+", "will be created"),
+    "update": ("~", "will be reverted to the snapshot's version"),
+    "same": ("=", "unchanged"),
+    "keep": ("!", "differs. Add --overwrite to replace it"),
+    "skip": ("=", "differs, and is skipped. Add --overwrite to replace it"),
+    "blocked": ("!", "can't be recovered"),
+}
+#: The descriptions for an object that gets another name or namespace. `{}` is its name in the snapshot.
+COPY_ACTIONS = {
+    "create": "will be created as a copy of {}",
+    "update": "will be replaced with a copy of {}",
+    "same": "already equals {}",
+    "keep": "exists. Add --overwrite to replace it with a copy of {}",
+    "skip": "exists, and is skipped. Add --overwrite to replace it with a copy of {}",
+}
+NOT_COMPARED = "may differ, and is skipped. Add --overwrite to replace it"
+MAX_LISTED = 10  # with more objects, unchanged ones are only counted
+
+
+@app.subcommand(
+    "recover thursday.snap jobs/payments/payments --dry-run",
+    "recover thursday.snap jobs/payments/payments variables/payments/psp/credentials",
+    "recover thursday.snap '*/payments/*'",
+    "recover thursday.snap --changed jobs",
+    "recover thursday.snap jobs/payments/payments --to recovered",
+    "recover --from-log /var/lib/nomad/server --index 174 variables/payments/psp/credentials",
+)
+def recover(
+    file: File,
+    objects: Annotated[
+        list[str] | None, argument("Objects, such as `jobs/shop/web`, or patterns, such as `'jobs/shop/*'`.", "OBJECT")
+    ] = None,
+    changed: Annotated[
+        list[str] | None,
+        option(
+            "Recover every object of this table that was deleted or changed after the snapshot, in all namespaces. "
+            "It overwrites the live objects, but a copy made with --namespace or --name still needs --overwrite. "
+            "Repeat it for several tables.",
+            "TABLE",
+            callback=as_tables,
+        ),
+    ] = None,
+    dry_run: Annotated[bool, option("Show what would change, and write nothing.")] = False,
+    overwrite: Annotated[bool, option("Overwrite live objects that differ. With --to: existing files.")] = False,
+    name: Annotated[str | None, option("Copy one object to this name.", "NAME")] = None,
+    namespace: Annotated[
+        str | None, option("Copy jobs and variables into this namespace. It does not filter.", "NAMESPACE")
+    ] = None,
+    stopped: Annotated[
+        bool | None,
+        typer.Option("--stopped/--running", help="Register jobs as stopped; --running starts stopped jobs."),
+    ] = None,
+    same_secrets: Annotated[bool, option("Recover client tokens with their old secrets (needs Nomad 2.0.5).")] = False,
+    to: Annotated[
+        Path | None, option("Write files for the nomad command instead. They contain secrets.", "DIR")
+    ] = None,
+    confirm: Annotated[
+        str | None,
+        option("Confirm without a prompt: the first 8 characters of the cluster's ID, or its address.", "ID"),
+    ] = None,
+    from_log: Annotated[
+        Path | None, option("Read objects from the Raft log in this data directory instead of FILE.", "DIR")
+    ] = None,
+    index: Annotated[
+        int | None, option("With --from-log: the state at this Raft index. Default: the last.", "N")
+    ] = None,
+    keystore: Keystore = None,
+    reveal: Annotated[bool, option("Show the secrets of new tokens.")] = False,
+    identity: Identity = None,
+    json_: Json = False,
+) -> None:
+    """Recover individual objects into the cluster at NOMAD_ADDR.
+
+    It shows the changes, and writes them after you confirm. --dry-run exits with 1 if something can't be recovered, or
+    needs --overwrite. If FILE is a directory, the command uses the cluster's latest snapshot that has all the objects.
+    It tells you if other snapshots have more matching objects.
+    """
+    words = list(objects or ())
+    if from_log is not None:
+        words.insert(0, file)  # there is no FILE, so the first word is an object
+    requested = _parse_selectors(words, from_log is not None)
+    if not requested and not changed:
+        advice = "Specify a table and a key, such as `jobs/shop/web`, or use `--changed jobs` for all changed jobs"
+        raise SnapshotError("No objects to recover", "", advice)
+    options: dict[str, Any] = {"name": name, "namespace": namespace, "stopped": stopped}
+    options |= {"keystore": keystore, "same_secrets": same_secrets}
+    if to is not None and (dry_run or confirm is not None):
+        message = "The option --to writes files, and does not contact a cluster"
+        raise SnapshotError(message, "", "Remove --dry-run and --confirm")
+    if index is not None and from_log is None:
+        advice = "To read the Raft log, use `snapkit recover --from-log DIR --index N OBJECT`"
+        raise SnapshotError("The option --index requires --from-log", "", advice)
+    if changed and from_log is not None:
+        advice = "List each object, or write a snapshot with `snapkit rebuild` and recover from that"
+        raise SnapshotError("The option --changed does not work with --from-log", "", advice)
+    if from_log is None:
+        source = _last_with(file, requested, changed or (), namespace, identity, is_live=to is None or bool(changed))
+    else:
+        source = _from_log(from_log, requested, index)
+    with source as (snapshot, notes, origin_warning), warnings.catch_warnings():
+        _warn_about_copy(snapshot)
+        requested = [_with_full_key(snapshot, *one) for one in requested]
+        omitted: list[Omitted] = []
+        if changed:
+            from snapkit.client.client import Client
+            from snapkit.restore.objects.sources import displacement_warning
+            from snapkit.restore.recover import Recovery, changed_or_omitted
+
+            if warning := displacement_warning(snapshot):
+                notes.append(warning)
+                _warn(warning)
+            changes = changed_or_omitted(Client.from_env(), snapshot, changed)
+            requested += [each for each in changes if isinstance(each, tuple)]
+            omitted = [each for each in changes if not isinstance(each, tuple)]
+            if not requested and json_ and to is None:
+                nothing = Recovery([], Client.from_env().address, snapshot.meta.source, snapshot.mask, dry_run)
+                _show(nothing, json_, reveal, [*notes, *_omitted_lines(omitted)])
+                return
+            if not requested and json_:
+                note(*_omitted_lines(omitted))
+                print_json([])
+                return
+            if not requested:
+                apart = ", apart from these" if omitted else ""
+                echo(*_omitted_lines(omitted))
+                echo(f"Nothing to recover: the snapshot's {joined(changed)} are unchanged in the cluster{apart}.")
+                return
+        if to is not None:
+            from snapkit.restore.objects.other_cluster_note import origin_of
+            from snapkit.restore.objects.selection import omitted_by
+
+            if changed:  # The objects were chosen by their differences from that cluster.
+                _warn(origin_of(Client.from_env(), snapshot).warning)
+            note(*_omitted_lines(omitted_by(snapshot, [*requested, *omitted])))
+            _write_files(snapshot, requested, to, options | {"overwrite": overwrite}, json_)
+            return
+        options |= {"overwrite": overwrite, "revert": bool(changed)}
+        _recover_live(snapshot, [*requested, *omitted], options, dry_run, confirm, json_, reveal, notes, origin_warning)
+
+
+@contextmanager
+def _last_with(
+    file: str,
+    requested: list[tuple[str, ...]],
+    changed: Sequence[str],
+    namespace: str | None,
+    identity: str | None,
+    *,
+    is_live: bool,
+) -> Iterator[tuple[Snapshot, list[str], str]]:
+    """Open a snapshot. For a directory, use the live cluster's latest one that has all the objects, or else its newest.
+
+    Also yield the notes on the other backups, and the warning among them, or "". All are already printed.
+    """
+    from snapkit.archive.path_expansion import files_of, has_wildcards, newest_first
+
+    files = [] if has_wildcards(file) else files_of(file, identity, note, remedy_name="read_another")
+    if len(files) < 2:
+        with opened(files[0] if files else file, identity, notes_copy=False) as snapshot:
+            yield snapshot, [], ""
+        return
+
+    from snapkit.client.client import Client
+    from snapkit.restore.newest_backup_of_cluster import ClusterBackups
+    from snapkit.restore.objects.other_backups import Repeats, search_other_backups
+    from snapkit.restore.objects.sources import open_first_with
+
+    backups = ClusterBackups(newest_first(files, identity), identity, Client.from_env() if is_live else None)
+    notes = []
+    if ignored := len(files) - len(backups.files):
+        left_out = counted(ignored, "snapshot")
+        notes.append(f"Ignored {left_out} of another cluster, or of empty servers. To use one, name that file.")
+        note(*notes)
+    selectors = [*requested, *((table, "*") for table in changed)]
+    repeats = Repeats(selectors)
+    open_file = partial(opened, identity=identity, notes_copy=False)
+    with open_first_with(backups.files, requested, open_file, repeats.see) as (chosen, snapshot, has_all):
+        source = snapshot.meta.source
+        names = [key_text(_with_full_key(snapshot, *one)) for one in requested] if has_all else []
+        total = counted(len(backups.files), "snapshot")
+        if not names:
+            note(f"{source} is the newest of {total} in the directory.")
+        elif len(names) == 1:
+            note(f"{source} is the latest of {total} that contains {names[0]}.")
+        else:
+            note(f"{source} is the latest of {total} that contains all {len(names)} objects.")
+        if warning := backups.warning_about(chosen):
+            notes.append(warning)
+            _warn(warning)
+        rest = [each for each in backups.others(chosen) if each not in repeats.files]
+        others = search_other_backups(snapshot, rest, selectors, identity)
+        if namespace:
+            others.refuse_namesake(snapshot, requested, namespace)
+        found = others.notes("Only one backup is used. To recover from another, name that file.")
+        note(*found)
+        yield snapshot, [*notes, *found], warning
+
+
+def _warn_about_copy(snapshot: Snapshot) -> None:
+    """Print the library's warning before the preview, and not only before the write."""
+    from snapkit.restore.objects.sources import CopyWarning, copy_warning
+
+    if warning := copy_warning(snapshot):
+        _warn(warning)
+        warnings.simplefilter("ignore", CopyWarning)
+
+
+@contextmanager
+def _from_log(
+    directory: Path, requested: list[tuple[str, ...]], index: int | None
+) -> Iterator[tuple[Snapshot, list[str], str]]:
+    """Open a state with the versions of the objects at a Raft index. Default: the last index."""
+    from snapkit.analysis.log import open_log
+    from snapkit.restore.objects.older_states import open_from_log
+
+    if any("*" in part for one in requested for part in one):
+        advice = "List each object, or write a snapshot with `snapkit rebuild` and recover from that"
+        raise SnapshotError("Patterns don't work with --from-log", "", advice)
+    with open_log(directory) as log:
+        note(*log.notes)  # A newer version of an object may be in an entry that is lost.
+        note_gaps(log)
+        if index is None:
+            index = log.last
+        with open_from_log(log, requested, index) as snapshot:
+            yield snapshot, [], ""
+
+
+def _parse_selectors(words: list[str], need_full_keys: bool) -> list[tuple[str, ...]]:
+    """Return tables and keys, such as `("jobs", "shop", "web")`.
+
+    The words can be `jobs/shop/web`, `jobs shop/web` or `jobs shop web`, also several of these forms.
+    """
+    from snapkit.restore.objects.selection import parse
+    from snapkit.snapshot.ids import split_key
+
+    remaining, objects = list(words), []
+    while remaining:
+        name, _, key = remaining.pop(0).partition("/")
+        if name == "*":
+            objects.append(parse(f"*/{key}"))
+            continue
+        table = table_name(name)
+        if table not in BY_TABLE:
+            from snapkit.snapshot import refuse_flat_table
+
+            refuse_flat_table(table)
+            advice = "Specify a table and a key, such as `jobs shop/web`. `snapkit inspect FILE` lists the tables"
+            raise SnapshotError(f"There is no table {printable(table)!r:.60}", "", advice)
+        parts = len(BY_TABLE[table].key)
+        if key or (remaining and (parts == 1 or "/" in remaining[0])):  # also `jobs shop/web`
+            key_parts = split_key(table, key or remaining.pop(0))
+        else:  # `jobs shop web`
+            key_parts, remaining = tuple(remaining[:parts]), remaining[parts:]
+        objects.append((table, *key_parts))
+        if len(key_parts) != parts and (need_full_keys or not key_parts):  # `jobs/web` has no namespace
+            names = "/".join(BY_TABLE[table].key)
+            raise SnapshotError(f"A key of {table} has the form {names}", "", f"`snapkit show FILE {table}` lists them")
+    return objects
+
+
+def _with_full_key(snapshot: Snapshot, table: str, *key: str) -> tuple[str, ...]:
+    """Return the table and the complete key. Parts of it may be missing, and IDs may be short."""
+    from snapkit.restore.objects.selection import is_pattern, require_unambiguous
+
+    if is_pattern(snapshot, (table, *key)):
+        return (table, *key)
+    if table == "job_versions":
+        file = as_argument(snapshot.meta.source)
+        show = shell_line(["snapkit", "show", file, table, "/".join(key), "--json", "--reveal"])
+        advice = f"To run it as a new version, without its tag: `{show} | nomad job run -json -`"
+        raise SnapshotError("An earlier version of a job can't be recovered", "", advice)
+    require_unambiguous(snapshot, (table, *key))
+    if len(key) < len(BY_TABLE[table].key):
+        return (table, *snapshot.find(table, *key))
+    with suppress(NotInSnapshotError):  # recover() can find a deleted job in other tables
+        key = snapshot.find(table, *key)
+    return (table, *key)
+
+
+def _recover_live(
+    snapshot: Snapshot,
+    requested: list[tuple[str, ...] | Omitted],
+    options: dict[str, Any],
+    dry_run: bool,
+    confirm: str | None,
+    json_: bool,
+    reveal: bool,
+    notes: Sequence[str],
+    origin_warning: str,
+) -> None:
+    from snapkit.client.client import Client
+    from snapkit.client.served import require_writable
+    from snapkit.restore.recover import RecoverError, prepare_recovery, write_recovery
+
+    client = Client.from_env()
+    if not dry_run:
+        require_writable(client)  # before the prompt
+    if not dry_run and confirm is None and (json_ or not sys.stdin.isatty()):
+        raise SnapshotError(
+            "This writes to the cluster, and is not confirmed", "", f"Add --confirm {client.address}, or --dry-run"
+        )
+    if confirm is not None:
+        _require_confirmation(client, confirm)
+    shown = ""
+    planned = None
+    if dry_run or confirm is None:
+        planned = prepare_recovery(client, snapshot, requested, dry_run=True, **options)
+        _show(planned, json_, reveal, notes)
+        _warn(planned.warning)
+        shown = planned.warning
+        if dry_run:
+            if set(planned.steps["Action"]) & {"keep", "blocked"}:
+                sys.exit(1)
+            return
+        planned.require_writable()
+        _warn(origin_warning)  # The preview may have pushed it off the screen.
+        region = f" to region {client.region}" if client.region else ""
+        what = "ANOTHER CLUSTER's objects" if planned._origin.warning else "this"
+        _require_confirmation(client, prompt(f"Type the cluster's address or ID to write {what}{region}"))
+    recovery = prepare_recovery(client, snapshot, requested, dry_run=False, confirmed=planned, **options)
+    for warning in (recovery._suspicion_warning, recovery._sticky_warning):
+        if warning not in shown:
+            _warn(warning)
+    try:
+        write_recovery(client, snapshot, recovery)
+    except RecoverError as error:
+        if error.recovery is not None and _has_written(error.recovery):
+            _show(error.recovery, json_, reveal, notes)  # the only chance to see the secrets of new tokens
+            _warn(error.recovery._lock_out_warning)
+        raise
+    _show(recovery, json_, reveal, notes)
+    _warn(recovery._lock_out_warning)
+
+
+def _warn(warning: str) -> None:
+    if warning:
+        echo(f"snapkit: warning: {warning}", err=True)
+
+
+def _has_written(recovery: Recovery) -> bool:
+    """Whether the cluster accepted a write, even if the object then differed."""
+    steps = recovery.steps
+    return bool((steps["Result"].eq("written") | steps["Index"].notna()).any())
+
+
+def _require_confirmation(client: Client, typed: str) -> None:
+    """Raise an error unless this confirms the cluster's ID, or is its address in a form that NOMAD_ADDR can have."""
+    from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError
+    from snapkit.client.connection import parse_address
+    from snapkit.restore.planning.confirmation import confirms
+    from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
+
+    with suppress(ClusterError):
+        if parse_address(typed).shown == client.address:
+            return
+    advice = ""
+    if re.fullmatch(r"[\da-f-]+", typed.strip().lower()):
+        try:
+            with client.snapshot() as live:
+                cluster_id = live.meta.cluster_id or ""
+        except PermissionDeniedError:
+            advice = "Your token can't read the cluster's ID, so confirm with the address"
+        else:
+            if confirms(typed, cluster_id):
+                return
+            advice = f"Its ID begins with {cluster_id[:CONFIRMATION_LENGTH]}"
+    raise SnapshotError(f"The cluster is {client.address}, not {printable(typed)}. Nothing was sent", "", advice)
+
+
+def _show(recovery: Recovery, json_: bool, reveal: bool, notes: Sequence[str]) -> None:
+    """Print a line for each object, the fields that change in live ones, and the items of variables."""
+    from snapkit.restore.objects.selection import Omitted
+    from snapkit.snapshot.export import records
+
+    steps, fields, tokens = recovery.steps, recovery.fields, recovery.tokens(reveal=reveal)
+    if json_:
+        summary = {"Address": recovery.address, "Source": recovery.source, "DryRun": recovery.dry_run}
+        frames = {"Steps": steps, "Fields": fields, "Tokens": tokens.reset_index()}
+        tables = {name: list(records(frame)) for name, frame in frames.items()}
+        print_json(summary | tables | {"Notes": [*notes, *filter(None, recovery._origin)]})
+        return
+    for step, planned in zip(steps.to_dict("records"), recovery._steps, strict=True):
+        if step["Action"] == "omit" or (step["Action"] == "same" and len(steps) > MAX_LISTED):
+            continue
+        symbol, description = ACTIONS[step["Action"]]
+        if step["Action"] == "skip" and not step["Fields"]:
+            description = NOT_COMPARED
+        if step["Action"] == "update" and recovery._origin.warning:
+            description = "will be replaced with the version of another cluster"
+        own_notes = planned._own_notes
+        if planned.obj.copy_of and step["Action"] in COPY_ACTIONS and not step["Result"]:
+            description = COPY_ACTIONS[step["Action"]].format(planned.obj.copy_of)
+            own_notes = [line for line in own_notes if line != planned.obj.copy_note]
+        echo(f"{symbol} {step['Table']} {'/'.join(step['Target'])}: {step['Result'] or description}")
+        shows_changes = not step["Result"] and (step["Action"] in ("update", "keep") or step["Table"] == "variables")
+        changes = recovery._changes(planned) if shows_changes else []
+        for line in (*changes, *own_notes):
+            echo(f"    {line}")
+    same = int((steps["Action"] == "same").sum())
+    if same and len(steps) > MAX_LISTED:
+        echo(f"{counted(same, 'more object')} unchanged")
+    omitted = [Omitted(step.obj.live_key, step.note) for step in recovery._steps if step.action == "omit"]
+    for line in _omitted_lines(omitted):
+        echo(f"- {line}")
+    for sentence in recovery._footnotes():
+        echo(sentence)
+    if recovery._origin.warning and not recovery.dry_run:  # Not on stderr: cron would mail each intended copy.
+        echo(recovery._origin.warning)
+    for old, token in tokens.iterrows():
+        echo(f"token {old} is now {token['NewAccessorID']}, secret {token['SecretID']} ({token['Name']})")
+    preview = f". So far, nothing was written to {recovery.address}." if recovery.dry_run else ""
+    echo(f"{recovery._counts}{preview}")
+
+
+def _omitted_lines(omitted: Sequence[Omitted]) -> list[str]:
+    """Return a line for each reason to omit objects."""
+    from snapkit.analysis.records.changed_fields import noun
+
+    names: dict[str, list[str]] = {}
+    for each in omitted:
+        table, *key = each.key
+        names.setdefault(each.reason, []).append(f"{noun(table)} {'/'.join(key)}" if key else table)
+    return [f"Skipped {listed(objects, MAX_LISTED)}, because {reason}." for reason, objects in names.items()]
+
+
+def _write_files(
+    snapshot: Snapshot, requested: list[tuple[str, ...]], directory: Path, options: dict[str, Any], json_: bool
+) -> None:
+    from snapkit.restore.objects.object_files import LeftOutError, write_files
+
+    try:
+        _show_files(write_files(snapshot, requested, directory, **options), json_)
+    except LeftOutError as error:
+        _show_files(error.files, json_)
+        raise
+
+
+def _show_files(written: Sequence[ObjectFile], json_: bool) -> None:
+    """Print the commands. A pipe gets a script with comments, which a person could not paste into zsh."""
+    from snapkit.restore.objects.object_files import split_common_note
+
+    if json_ or not sys.stdout.isatty():  # Nobody may read that output.
+        for file in written:
+            _warn(" ".join(file._suspicions))
+    if json_:
+        print_json([_file_json(file) for file in written])
+        return
+    if not written:
+        return
+    files, common_notes = split_common_note(written)
+    result = [f"Wrote {counted(len(files), 'file')}. The cluster was not changed.", *common_notes]
+    heading = "Run these commands next:"
+    if sys.stdout.isatty():
+        remarks = [remark for file in files for remark in file.remarks]
+        commands = [file.command for file in files if file.has_command]
+        echo(*result, *remarks, "", heading, *commands)
+        return
+    for comment in (*result, heading):
+        echo(f"# {comment}")
+    for file in files:
+        echo(*file.lines)
+
+
+def _file_json(file: ObjectFile) -> dict[str, Any]:
+    return {
+        "Path": str(file.path),
+        "Table": file.table,
+        "Key": list(file.key),
+        "Command": file.command,
+        "Notes": list(file.notes),
+    }

@@ -1,0 +1,99 @@
+"""The command `report`, which writes an HTML report on snapshots."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import sys
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from snapkit._internal.source_notes import show_unread
+from snapkit._internal.typed_times import moment_of
+from snapkit._internal.urls import as_argument
+from snapkit.cli.app import app
+from snapkit.cli.inputs import opened_log, require_free, sources_of
+from snapkit.cli.options import FILE, Identity, Json, Now, Overwrite, RaftLog, argument, option
+from snapkit.cli.output import echo, note, print_json, warnings_as_notes, write_document
+from snapkit.errors import SnapshotError
+
+KEY = "SNAPKIT_REPORT_KEY"
+
+
+@app.subcommand("report friday.snap -o friday.html", "report tuesday.snap wednesday.snap -o changes.html")
+def report(
+    files: Annotated[list[str], argument(f"One or more snapshots, oldest first. {FILE}", "FILE")],
+    log: RaftLog = None,
+    output: Annotated[
+        Path | None,
+        option("The output file. Default: standard output, unless it is a terminal.", "FILE", "-o", "--output"),
+    ] = None,
+    overwrite: Overwrite = False,
+    limit: Annotated[int | None, option("Rows to show of each table; 0 for all. Default: 200.", "ROWS", min=0)] = None,
+    now: Now = None,
+    identity: Identity = None,
+    json_: Json = False,
+) -> None:
+    """Write an HTML report: the jobs that were down and why, suspicious changes, what to do, and the evidence.
+
+    The report is self-contained and masks secrets. Exits 1 if verify finds an error. Exits 2 if a snapshot is damaged;
+    the report then covers the readable part.
+    SNAPKIT_REPORT_KEY makes the masks deterministic, so that the same snapshots produce the same report.
+    """
+    if files.count("-") > 1:
+        raise SnapshotError("Standard input can be read only once.", advice="Save the snapshots as files.")
+    if output is None and not json_ and sys.stdout.isatty():
+        name = shlex.join(["snapkit", "report", *map(as_argument, files), "-o", "report.html"])
+        raise SnapshotError("The report is an HTML page.", advice=f"Write it to a file: `{name}`")
+    require_free(overwrite, output, inputs=files)
+    sources = []
+    for file in files:
+        sources += _sources_of(file, identity)
+    from snapkit.investigate.report.handout import handout, result_line
+    from snapkit.investigate.report.sections import ROWS
+    from snapkit.snapshot.series_arguments import SeriesWarning
+
+    rows: int | None = ROWS
+    if limit is not None:
+        rows = limit or None  # None: all
+    with opened_log(log) as raft_log, warnings_as_notes(SeriesWarning):
+        page = handout(
+            *sources,
+            log=raft_log,
+            now=moment_of(now),
+            key=os.environ.get(KEY) or None,
+            rows=rows,
+            identity=identity,
+        )
+    if output is not None:
+        page.save(output, overwrite=overwrite)
+    if json_:
+        print_json(page.to_json() | {"path": output and str(output)})
+    elif output is None:
+        write_document(page.to_html(), "html", None, overwrite=False)
+    else:
+        echo(f"{output}: {page.conclusion}")
+        for verified, reason in zip(page.reports, page.damage, strict=True):
+            if reason or not verified.ok:
+                echo(result_line(verified, reason))
+    note(*page.problems)
+    if damage := [reason for reason in page.damage if reason]:
+        show_unread()
+        echo(f"snapkit: {damage[0].rstrip('.')}; {output or 'the report'} covers the readable part", err=True)
+        raise typer.Exit(2)
+    if not page.ok:
+        raise typer.Exit(1)
+
+
+def _sources_of(file: str, identity: str | None) -> list[Any]:
+    """Return the files of a pattern, the oldest first. A directory stands for its newest backup."""
+    from snapkit.archive.path_expansion import time_or_zero
+
+    if file == "-":
+        return [sys.stdin.buffer]
+    files = sources_of([file], identity)
+    if len(files) > 1:
+        files.sort(key=lambda path: time_or_zero(path, identity))
+    return files

@@ -1,0 +1,280 @@
+"""The command `show`: the rows of a table, or one object."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from pathlib import Path
+from textwrap import wrap
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from snapkit._compat import with_old_arguments
+from snapkit._internal.display.text import counted, key_text
+from snapkit._internal.schema.types import table_type
+from snapkit.cli.app import app
+from snapkit.cli.inputs import note_unmatched, opened
+from snapkit.cli.options import File, Identity, Json, Keystore, Limit, Metadata, Namespace, Reveal, argument, option
+from snapkit.cli.output import echo, note, print_json, width
+from snapkit.cli.tables import show_frame
+from snapkit.errors import SnapshotError
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from snapkit.snapshot import Snapshot
+
+ITEMS = "Items"  # the API's name for the content of a variable
+
+
+@app.subcommand(
+    "show friday.snap allocs --where \"ClientStatus == 'failed'\" --columns Name,NodeName",
+    "show friday.snap jobs shop/web",
+    "show friday.snap allocs 8f3c12ab --json | jq .TaskStates",
+    "show friday.snap variables --reveal",
+)
+def show(
+    file: File,
+    table: Annotated[str | None, argument("A table, such as jobs. `snapkit inspect` lists them.")] = None,
+    key: Annotated[
+        list[str] | None, argument("One object, such as `shop/web` for a job. Short IDs and names work.")
+    ] = None,
+    where: Annotated[str | None, option("A filter, such as \"ClientStatus == 'failed'\".", "CONDITION")] = None,
+    columns: Annotated[str | None, option("Nomad's field names, separated by commas.", "NAMES")] = None,
+    namespace: Namespace = None,
+    limit: Limit = None,
+    keys: Annotated[bool, option("List the root keys and what depends on each.")] = False,
+    keystore: Keystore = None,
+    identity: Identity = None,
+    json_: Json = False,
+    reveal: Reveal = False,
+    metadata: Metadata = False,
+) -> None:
+    """List the rows of a table, or show one object.
+
+    --reveal also decrypts variables. Without a TABLE, the command is the same as `snapkit inspect`.
+    """
+    if table is not None:
+        table, key = _parse_object(table, key or [])
+    if key:
+        _refuse_with_key("--where", where, " ", key)
+        _refuse_with_key("--columns", columns, ",", key)
+    if keys and table is not None:
+        raise SnapshotError("--keys takes no TABLE.", advice="Remove TABLE.")
+    decrypts = reveal and table == "variables"
+    if keystore is not None and not (keys or decrypts):
+        message = "--keystore requires --keys or `show FILE variables --reveal`."
+        raise SnapshotError(message, advice="Add one of them.")
+    if table is None and not keys:
+        from snapkit.cli.commands.inspect import inspect
+
+        inspect(file, identity, json_)
+        return
+
+    with opened(file, identity) as snapshot:
+        if table is None:
+            _show_root_keys(snapshot, keystore, json_, limit)
+            return
+        if key:
+            record = _record(snapshot, table, key, reveal, metadata)
+            if namespace and (found := record.get("Namespace")) and found != namespace:
+                message = f"The KEY selects {key_text((table, *snapshot.find(table, *key)))}."
+                advice = "Begin the KEY with the namespace that you mean, as in shop/web."
+                raise SnapshotError(f"{message} That is in the namespace {found}, not in {namespace}.", advice=advice)
+            if decrypts:
+                record = _decrypt_variable(snapshot, record, keystore)
+            if reveal and not json_:
+                record = _with_payload_text(record)
+            print_json(record)
+            return
+
+        names = [name.strip() for name in columns.split(",")] if columns else None
+        is_one_object = table == "scheduler_config" and names is None
+        if is_one_object:  # New columns go last.
+            names = list(dict.fromkeys([*snapshot.table(table), *snapshot.columns(table)]))
+        unlocked = None
+        if decrypts and (names is None or ITEMS in names):
+            unlocked = snapshot.unlock(keystore)
+            frame = _variables_frame(snapshot, names, unlocked[ITEMS])
+        else:
+            frame = snapshot.table(table, names, reveal=reveal, metadata=metadata)
+        _note_empty_paths(frame)
+        condition = _combine_filters(where, namespace)
+        if condition is not None:
+            frame = _matching(snapshot, table, frame, condition, reveal)
+        is_flat = table_type(table) is None
+        if is_flat:
+            frame = frame.reset_index(drop=True)  # its row numbers have no meaning
+        if reveal and not json_:
+            frame = _with_payloads_as_text(frame)
+        if is_one_object and len(frame) == 1 and not json_:
+            print_json(snapshot.get(table, reveal=reveal, metadata=metadata))
+        elif names is None and not json_:
+            _show_with_health(snapshot, table, frame, limit)
+        else:
+            show_frame(frame, json_, limit, columns="all")
+        if unlocked is not None:
+            _report_locked(unlocked.loc[frame.index])
+
+
+def _refuse_with_key(option_name: str, value: str | None, separator: str, key: list[str]) -> None:
+    """Raise if an option is set. Without quotes, the end of `--where ClientStatus = failed` is parsed as a key."""
+    if value is None:
+        return
+    whole = shlex.quote(separator.join([value, *key]))
+    advice = f"Remove the KEY, or use {option_name} {whole}"
+    raise SnapshotError(f"{option_name} can't be combined with a KEY.", advice=advice)
+
+
+def _show_root_keys(snapshot: Snapshot, keystore: Path | None, json_: bool, limit: int | None) -> None:
+    root_keys = snapshot.keyring(keystore)
+    if not json_:
+        whole_seconds = root_keys["CreateTime"].dt.floor("s")
+        root_keys = root_keys.assign(CreateTime=whole_seconds).drop(columns="Age")
+    show_frame(root_keys, json_, limit, columns="filled")
+
+
+def _record(snapshot: Snapshot, table: str, key: list[str], reveal: bool, metadata: bool) -> dict[str, Any]:
+    """Return one object as Nomad's API has it."""
+    full_key = snapshot.find(table, *key)
+    record: dict[str, Any] = snapshot.get(table, full_key, reveal=reveal, metadata=metadata)
+    if table == "host_volumes":
+        from snapkit.snapshot.host_volume_users import allocations_of_volume
+
+        record["Allocations"] = allocations_of_volume(snapshot, record)
+    return record
+
+
+def _with_payload_text(record: dict[str, Any]) -> dict[str, Any]:
+    """Add the text of a dispatched job's payload. Payload itself stays compressed, because scripts read it."""
+    result = {}
+    for name, value in record.items():
+        result[name] = _with_payload_text(value) if name == "Job" and isinstance(value, dict) else value
+        if name == "Payload" and (text := _payload_text(value)):
+            result["PayloadText"] = text
+    return result
+
+
+def _with_payloads_as_text(frame: pd.DataFrame) -> pd.DataFrame:
+    """Replace the payloads of dispatched jobs with their text, for a table that people read."""
+    from snapkit.snapshot.arrow_frames import json_values
+    from snapkit.snapshot.search import PAYLOAD_PATHS
+
+    for name in frame.columns.intersection(list(PAYLOAD_PATHS)):
+        texts = [_payload_text(value) or value for value in json_values(frame[name])]
+        frame = frame.assign(**{name: texts})
+    return frame
+
+
+def _payload_text(value: Any) -> str:
+    """Return the text of a payload in Nomad's JSON. Empty if it has none, or is binary."""
+    from snapkit.analysis.indicators.job_contents import payload_text
+
+    text = payload_text(value)
+    return text if "".join(text.split()).isprintable() and "\N{REPLACEMENT CHARACTER}" not in text else ""
+
+
+def _combine_filters(where: str | None, namespace: str | None) -> str | None:
+    """Return one filter for --where and --namespace."""
+    if namespace is None:
+        return where
+    in_namespace = f"Namespace = {json.dumps(namespace)}"
+    if not where:
+        return in_namespace
+    return f"{in_namespace} and ({where})"
+
+
+def _parse_object(table: str, key: list[str]) -> tuple[str, list[str]]:
+    """Normalize the table and the key: `jobs/shop/web` names an object, and `job` means `jobs`."""
+    from snapkit.snapshot.ids import split_object
+
+    table, key = split_object(table, key)
+    if "/" in table or table.endswith(".snap"):
+        message = f"`show` takes one FILE and then a table, and {table!r:.200} is a file."
+        raise SnapshotError(message, advice="Use `snapkit fleet` for many files.")
+    return table, key
+
+
+def _decrypt_variable(snapshot: Snapshot, variable: dict[str, Any], keystore: Path | None) -> dict[str, Any]:
+    """Return a variable with its decrypted Items in place of Data. Others may be damaged."""
+    import base64
+
+    from snapkit.snapshot.keyring import keyring_of
+
+    identity = str(variable.get("Namespace")), str(variable.get("Path")), str(variable.get("KeyID"))
+    items = keyring_of(snapshot, keystore).open_variable(*identity, base64.b64decode(variable.pop("Data", None) or ""))
+    return variable | {ITEMS: items}
+
+
+def _variables_frame(snapshot: Snapshot, names: list[str] | None, items: pd.Series[Any]) -> pd.DataFrame:
+    """Return columns of the variables, with their decrypted items. Default: all, and Items in place of Data."""
+    if names is None:
+        names = [ITEMS, *snapshot.variables.drop(columns="Data", errors="ignore")]
+    frame = snapshot.table("variables", [name for name in names if name != ITEMS]).assign(**{ITEMS: items})
+    return frame[[name for name in names if name in frame]]
+
+
+@with_old_arguments
+def _matching(snapshot: Snapshot, table: str, frame: pd.DataFrame, where: str, reveal: bool) -> pd.DataFrame:
+    """Return the rows that meet a condition. It may use columns that the frame lacks."""
+    from snapkit.snapshot.condition_notes import notes_on
+    from snapkit.snapshot.conditions import parse_condition
+    from snapkit.snapshot.field_paths import is_path
+    from snapkit.snapshot.flat_tables import FLAT_TABLES
+    from snapkit.snapshot.negation_notes import notes_on_negations
+
+    kind = table_type(table)
+    stored = snapshot.columns(table)
+    item_fields = FLAT_TABLES[table].fields_of_item if kind is None else []
+    plain = frame[[name for name in frame if not is_path(name)]]
+    condition = parse_condition(where, dict.fromkeys([*stored, *item_fields, *plain]), kind.struct if kind else "")
+    needed = [each.path for each in condition.comparisons if each.top_field in item_fields]
+    needed += [name for name in condition.fields if name in stored]
+    # Filter on the real values, even if they are shown masked. Both frames have the rows of the snapshot.
+    values = plain.assign(**snapshot.table(table, needed, reveal=True))
+    matches = condition.mask(values)
+    note(*notes_on(condition, values))
+    is_unmatched = len(frame) > 0 and not matches.any()
+    if is_unmatched or any(each.is_negated for each in condition.comparisons):
+        shown = plain.assign(**snapshot.table(table, needed, reveal=reveal))  # These notes must not depend on secrets.
+        note(*notes_on_negations(condition, shown))
+        if is_unmatched:
+            note_unmatched(condition, shown)
+    return frame[matches]
+
+
+def _note_empty_paths(frame: pd.DataFrame) -> None:
+    """Print a note for each column that is a path, and has no value in any row."""
+    from snapkit.snapshot.condition_notes import missing_path_note
+    from snapkit.snapshot.field_paths import is_path
+
+    for name, column in frame.items():
+        if is_path(name) and len(frame) and all(isinstance(value, list) and not value for value in column.dropna()):
+            note(missing_path_note(str(name)))
+
+
+def _show_with_health(snapshot: Snapshot, table: str, frame: pd.DataFrame, limit: int | None) -> None:
+    """Print the rows of a table with the most important columns first, such as the health of jobs."""
+    from snapkit.analysis.health.cluster_health import ClusterHealth, label_counts
+    from snapkit.analysis.health.health_tables import with_health
+
+    workload = ClusterHealth(snapshot)
+    frame = with_health(snapshot, table, frame, workload)
+    kind = table_type(table)
+    long_ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID") and kind is None]
+    frame = frame[[*frame.columns.drop(long_ids), *long_ids]]  # in a flat table, the other columns are more useful
+    first = ["Health", "Why", "Claims", ITEMS, *(kind.columns if kind else ())]
+    show_frame(frame, False, limit, first=first, others="for --columns")
+    if table == "jobs" and "Health" in frame and len(frame):
+        shown = [workload.jobs[key] for key in frame.index if key in workload.jobs]
+        echo(*wrap(f"Jobs: {label_counts(shown)}", width()))
+
+
+def _report_locked(variables: pd.DataFrame) -> None:
+    """Report how many variables can't be decrypted, and why. If there are any, exit with 1."""
+    locked = variables[variables[ITEMS].isna()]
+    for reason, count in locked["Note"].value_counts().items():
+        note(f"{counted(int(count), 'variable')} can't be decrypted: {reason}", kind="warning")
+    if len(locked):
+        raise typer.Exit(1)

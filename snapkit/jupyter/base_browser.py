@@ -1,0 +1,348 @@
+"""The base class of all browsers, and shared helpers that find sibling snapshots and write new files.
+
+A browser is a widget while there is a kernel. Without one, as in an export, the notebook shows static HTML.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
+from urllib.parse import quote
+
+import pandas as pd
+
+from snapkit._internal.display.html import GREEN, RED, escaped
+from snapkit._internal.files import path_exists, path_is_file, relative_path
+from snapkit._internal.schema.types import table_type
+from snapkit.analysis.actions.discarded_backups import discarded
+from snapkit.archive import open_decrypted, read_meta
+from snapkit.archive.archive_notes import note_on_copies
+from snapkit.archive.discovery.find_backups import backups_in
+from snapkit.client.client import Client
+from snapkit.errors import SnapshotError, SourceError, TargetExistsError
+from snapkit.investigate.case import Case, Mark
+from snapkit.jupyter.grid import Grid, filter_rows, first_rows
+from snapkit.jupyter.widgets import (
+    Displayed,
+    button,
+    errors_in,
+    field,
+    hide_static,
+    ipywidgets,
+    prose,
+    set_visible,
+    stack,
+    status,
+    strip,
+)
+from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
+from snapkit.snapshot.ids import RUN
+
+if TYPE_CHECKING:
+    from snapkit.emulator.server import ServedCluster  # it needs packages that may be missing
+
+T = TypeVar("T")
+FILE_CHANGED = "The file has changed since it was opened, so it is no longer the displayed snapshot."
+_SUFFIXES = re.compile(r"(\.snap|\.tgz)?(\.age)?$", re.IGNORECASE)
+
+
+class Browser:
+    """The base class of everything that `snapkit.browse()` returns: lists, a table, and details of the selected row."""
+
+    widget: Any
+    grid: Grid  # the table
+    detail: Any  # the details of the selected row, as HTML
+    object_buttons: Sequence[Any] = ()  # actions for the selected row
+    object: Any  # the view that a button opened last
+    case = Case()  # the file that "Add to case" writes to
+    has_case = False  # whether the case bar is shown
+    _case_bar: Any = None
+    _copy_note = ""  # HTML above everything else, if a snapshot is a copy
+    #: `snapkit.browse()`, which sets this. Browsers open each other through it, so their modules form no cycle.
+    browse: Callable[..., Browser]
+    _displayed: Displayed | None = None
+    _answered: Callable[[], Any] | None = None  # what created the open view, until Back or another selection
+    _last_entry: tuple[Mark | None, Path, int] | None = None  # what "Add to case" added last, its file and its number
+    _served: ServedCluster | None = None
+    _servers: ClassVar[list[ServedCluster]] = []  # those that any browser has started
+    _exports: ClassVar[dict[Path, tuple[Path, bytes]]] = {}  # by case file: its last exported page, and the content
+
+    def to_html(self) -> str:
+        """Return deterministic, static HTML for a notebook without a kernel."""
+        raise NotImplementedError
+
+    def mark(self) -> Mark | None:
+        """Return the selected item, for a case file."""
+        raise NotImplementedError
+
+    def location(self) -> tuple[Snapshot | str, str]:
+        """Return the selected object's snapshot or file, and its path, such as `jobs/shop/web`. Empty if none."""
+        return "", ""
+
+    # -- the widget
+
+    def _note_copies(self, snapshots: Iterable[Snapshot]) -> None:
+        """Have the widget and its static version begin with the note on copies. Call this before the layout."""
+        if note := note_on_copies([snapshot.archive for snapshot in snapshots]):
+            self._copy_note = f'<p role="note" style="color:{RED}">{escaped(note)}</p>'
+
+    def _lay_out(self, above: Iterable[Any], rows: Iterable[Any], steps: Mapping[str, Callable[[], Any]]) -> None:
+        """Create the widget. `steps` maps the label of each object button to a factory for its view."""
+        self.object_buttons = [button(name, partial(self.answer, do), disabled=True) for name, do in steps.items()]
+        self.detail = prose()
+        self.detail.add_class("snapkit-detail")
+        close = button("Close", self.close)
+        close.add_class("snapkit-leave")
+        record = [strip([*self.object_buttons, close]), self.detail]
+        self._show_panes(above, rows=ipywidgets().VBox(list(rows)), record=ipywidgets().VBox(record))
+
+    def _show_panes(self, above: Iterable[Any], **panes: Any) -> None:
+        """Create the widget, with panes side by side. front.css styles them by name."""
+        self.object = ipywidgets().VBox([])
+        for name, pane in panes.items():
+            pane.add_class(f"snapkit-{name}")
+        beside = ipywidgets().HBox(list(panes.values()))
+        beside.add_class("snapkit-panes")
+        self._case_bar = self._create_case_bar()
+        set_visible(self._case_bar, self.has_case)
+        if self._copy_note:
+            above = [prose(self._copy_note), *above]
+        self.widget = stack([*above, beside, self._case_bar])
+
+    def tell(self, html: str, *, leads_on: bool = True) -> None:
+        """Show details of the selected row. `leads_on` enables the object buttons."""
+        self.detail.value = html
+        self.case_message.value = ""  # it was about another row
+        self._answered = None
+        for each in self.object_buttons:
+            each.disabled = not leads_on
+        self._update_static()
+
+    def close(self) -> None:
+        """Close the details."""
+        self.detail.value = ""
+        self.grid.select(None)
+
+    def answer(self, create: Callable[[], Any]) -> None:
+        """Show another browser or widget in place of this one, with a Back button."""
+        if create == self._answered:  # the second half of a double click
+            return
+        self._answered = None
+        if self.object not in self.widget.children:
+            self._list = self.widget.children
+        back = button("Back to the list", self._back_to_list, icon="arrow-left")
+        back.add_class("snapkit-back")
+        message = prose(status("Reading…"))
+        self.object.children = [message]
+        self.widget.children = [hide_static(), back, self.object]
+        with errors_in(message):
+            shown = create()
+            if isinstance(shown, Browser):
+                shown.use_case(self.case, is_open=self.has_case)
+                shown = shown.widget
+            self.object.children = [shown]
+            self._answered = create
+
+    def _back_to_list(self) -> None:
+        self.widget.children = self._list
+        self._answered = None
+
+    def _snapshot_at_object(self) -> Browser:
+        """Return the browser of the snapshot that has the selected object, at that object."""
+        source, at = self.location()
+        return self.browse(source, at=at)
+
+    def _serve(self, *snapshots: Snapshot) -> Any:
+        """Return Nomad's web UI for a snapshot, or for several, if their files still have them."""
+        from snapkit.emulator.server import serve
+
+        if self._served is None:
+            files = [snapshot.meta.source for snapshot in snapshots]
+            for file, snapshot in zip(files, snapshots, strict=True):
+                with open_snapshot(file) as current:
+                    if current.meta != snapshot.meta:
+                        raise SnapshotError(FILE_CHANGED, file, "To see the new file, open it again.")
+            self._served = serve(files if len(files) > 1 else files[0])
+            self._servers.append(self._served)
+        return prose(self._served.ui()._repr_html_())
+
+    @classmethod
+    def close_servers(cls) -> None:
+        """Stop the servers behind the web UI of all browsers. Call this when no browser is shown any more."""
+        while cls._servers:
+            cls._servers.pop().close()
+
+    # -- the case file
+
+    def use_case(self, case: Case, *, is_open: bool) -> None:
+        """Set the case file. The case bar is shown if the user has opened a case, or if the file exists."""
+        self.case = case
+        self.has_case = is_open or os.path.lexists(case.path)
+        if self._case_bar is not None:
+            set_visible(self._case_bar, self.has_case)
+
+    def _create_case_bar(self) -> Any:
+        """Return a field for a note, and buttons that add the selected item to the case and export the case."""
+        self.note = field("Case", "a note on the selection")
+        self.add_button = button("Add to case", lambda: self._do_with_case(self._add_to_case), icon="bookmark")
+        self.export_button = button("Export case", lambda: self._do_with_case(self._export_case), icon="file-text-o")
+        self.case_message = prose()
+        self.note.on_msg(lambda _, message, __: message.get("event") == "submit" and self.add_button.click())  # Enter
+        self.case_page = ipywidgets().Output()  # JupyterLab opens files only from links in an output
+        return strip([self.note, self.add_button, self.export_button, self.case_message, self.case_page])
+
+    def _do_with_case(self, step: Callable[[], str]) -> None:
+        """Run a button's action, and show its message."""
+        self.case_page.outputs = ()
+        with errors_in(self.case_message):
+            self.case_message.value = status(step(), GREEN)
+
+    def _add_to_case(self) -> str:
+        mark = self.mark()
+        has_note = bool(self.note.value.strip())
+        entry = mark or Mark("Note", {})
+        is_repeated = self._last_entry is not None and self._last_entry == self._entry_of(mark)
+        if has_note or not is_repeated:  # The second half of a double click finds the note cleared.
+            if mark is None and not has_note:
+                raise SnapshotError("Nothing is selected. Select a row, or write a note.")
+            self.case.path.parent.mkdir(exist_ok=True)
+            self.case.mark(entry, self.note.value)
+            self.note.value = ""
+            self._last_entry = self._entry_of(mark)
+        return f"Entry {len(self.case.entries):,} of {self.case.path}: {entry.title}"
+
+    def _entry_of(self, mark: Mark | None) -> tuple[Mark | None, Path, int]:
+        return mark, self.case.path, len(self.case.entries)
+
+    def _export_case(self) -> str:
+        """Write the page of the case. It replaces only the previous export, and only if that is unmodified."""
+        case = self.case.path.absolute()
+        page, content = self._exports.get(case, (None, b""))
+        if page is not None and path_is_file(page) and page.read_bytes() == content:
+            self.case.save(page, overwrite=True)
+        else:
+            page, _ = write_new(str(self.case.path.with_suffix("")), ".html", self.case.save)
+        self._exports[case] = page, page.read_bytes()
+        link = f'<a href="{quote(relative_path(page))}">Open {escaped(page.name)}</a>'
+        data = {"text/html": link, "text/plain": str(page)}
+        self.case_page.outputs = ({"output_type": "display_data", "data": data, "metadata": {}},)
+        return f"Wrote {page}"
+
+    def _ipython_display_(self) -> None:
+        self._displayed = Displayed(self.widget, self.to_html(), repr(self))
+
+    def _repr_html_(self) -> str:
+        """Return the static version, for a notebook without IPython, such as marimo. IPython never calls this."""
+        return self.to_html()
+
+    def _update_static(self) -> None:
+        """Update the static version, so that a saved notebook shows the current selection."""
+        if self._displayed is not None:
+            self._displayed.update(self.to_html(), repr(self))
+
+
+class TableBrowser(Browser):
+    """Shows a table such as `snap.jobs`. It has no case file, because the rows may be secret."""
+
+    def __init__(self, frame: pd.DataFrame) -> None:
+        self.grid = Grid(frame)
+        self.widget = stack([self.grid.widget])
+
+    def __repr__(self) -> str:
+        return f"<TableBrowser of {len(self.grid.frame):,} rows>"
+
+    def filter(self, text: str) -> None:
+        """Filter the rows, as the field above the table does."""
+        self.grid.filter = text
+
+    @property
+    def shown(self) -> pd.DataFrame:
+        """The rows that match the filter, in their original order."""
+        return filter_rows(self.grid.frame, self.grid.filter)
+
+    def to_html(self) -> str:
+        return first_rows(self.grid.frame)
+
+
+def snapshot_of(x: Snapshot | Client | str | os.PathLike[str]) -> Snapshot:
+    """Return a Snapshot unchanged, open a file, or fetch a cluster's current state."""
+    if isinstance(x, Snapshot):
+        return x
+    if isinstance(x, Client):
+        return x.snapshot()
+    return enter_snapshot(ExitStack(), x, notes_copy=False)  # It stays open for the widget, which shows that note.
+
+
+# -- sibling snapshots
+
+
+def raft_index(file: str | Path) -> int:
+    """Return the Raft index in a snapshot's meta.json, or 0 if it can't be read."""
+    with suppress(OSError, SnapshotError, TypeError, ValueError), open_decrypted(file) as stream:
+        return int(read_meta(stream).get("Index") or 0)
+    return 0
+
+
+def oldest_first(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
+    """Sort snapshots by their Raft indexes, or by their times if a restore onto new servers has reused indexes."""
+    ordered = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
+    if discarded(ordered):
+        ordered.sort(key=lambda snapshot: snapshot.meta.taken.timestamp() if snapshot.meta.taken else 0)
+    return ordered
+
+
+def neighbours(*snapshots: Snapshot) -> dict[Path, int]:
+    """Return the other files in the directories of some snapshots, with their Raft indexes."""
+    files = [Path(snapshot.meta.source) for snapshot in snapshots]
+    folders = sorted({file.parent for file in files if path_exists(file)})  # the source can also be a URL
+    return {path: raft_index(path) for folder in folders for path in backups_in(folder) if path not in files}
+
+
+def open_neighbour(path: Path, snapshot: Snapshot) -> Snapshot | None:
+    """Open another snapshot of the same cluster. Return None if it is damaged, or from another cluster."""
+    with suppress(SnapshotError):
+        other = open_snapshot(path)
+        if other.meta.cluster_id == snapshot.meta.cluster_id:
+            return other
+    return None
+
+
+def has_object(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> bool:
+    return table in snapshot.tables.index and key in snapshot.records(table)
+
+
+# -- new files
+
+
+def snapshot_stem(name: str) -> str:
+    """Return the name of a snapshot's file without its directory and suffixes."""
+    return _SUFFIXES.sub("", Path(name).name)
+
+
+def write_new(stem: str, suffix: str, write: Callable[[Path], T]) -> tuple[Path, T]:
+    """Write a new file or directory, with a number in its name if the name is taken.
+
+    Return its path, and the result of `write`.
+    """
+    number, target = 1, Path(f"{stem}{suffix}")
+    while True:
+        try:
+            return target, write(target)
+        except TargetExistsError:
+            number += 1
+            target = Path(f"{stem}-{number}{suffix}")
+        except OSError as error:  # such as a name that is too long with its new suffix
+            raise SourceError(f"can't be written ({error.strerror})", str(target), "rename the archive") from error
+
+
+def is_recoverable(table: str, key: tuple[Any, ...]) -> bool:
+    """Return whether Nomad's API can recreate an object. It can't recreate a child job, such as `web/dispatch-…`."""
+    if table == "scaling_policies":  # it is recovered with its job
+        return True
+    is_run = table == "jobs" and any(RUN.search(str(name)) for name in key[-1:])
+    return bool(getattr(table_type(table), "api_path", "")) and not is_run

@@ -1,0 +1,133 @@
+"""The button Recover: finds the version that a row shows, and writes it to files or into a cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from snapkit._internal.display.html import escaped, time_element
+from snapkit._internal.schema.codec import Buffer, pick
+from snapkit._internal.shortening import shorten
+from snapkit.analysis.actions.objects import Action
+from snapkit.analysis.records.changed_fields import changes_of
+from snapkit.analysis.records.packed import index_of
+from snapkit.client.client import Client
+from snapkit.jupyter.base_browser import write_new
+from snapkit.jupyter.widgets import button, errors_in, field, prose, stack, strip
+from snapkit.restore.objects.object_files import write_files
+from snapkit.restore.objects.selection import JobVersion
+from snapkit.restore.planning.confirmation import confirms
+from snapkit.restore.planning.plan import CONFIRMATION_LENGTH
+from snapkit.restore.recover import prepare_recovery, recover, write_recovery
+from snapkit.snapshot import Snapshot
+
+
+class StoredObject(NamedTuple):
+    """An object in the snapshot from which it is recovered."""
+
+    snapshot: Snapshot
+    table: str
+    key: tuple[Any, ...]
+    version: int | None = None  # of a job, if it is not the current one in that snapshot
+
+    @property
+    def selector(self) -> tuple[str, ...]:
+        parts = (self.table, *map(str, self.key))
+        return parts if self.version is None else JobVersion(parts, self.version)
+
+    def to_html(self) -> str:
+        """Return the name of the object, and the name and the time of its snapshot."""
+        meta = self.snapshot.meta
+        version = "" if self.version is None else f"version {self.version} of "
+        taken = "at an unknown time" if meta.taken is None else time_element(meta.taken)
+        name = escaped(shorten("/".join(self.selector)))
+        return f"{version}<b>{name}</b> from <b>{escaped(meta.source)}</b> (taken {taken})"
+
+
+def version_before(action: Action, earlier: Sequence[Snapshot], after: Snapshot) -> StoredObject | None:
+    """Return the object as it was before an action. None if no snapshot has that version.
+
+    `earlier` has the snapshots before the action, the latest first.
+    """
+    table, key, shown = action.table, action.key, action.before
+    if shown is None:
+        return None
+    # A job that is registered again after a purge is compared with its last version, which an older snapshot has.
+    for snapshot in earlier if table == "jobs" else earlier[:1]:
+        stored = snapshot.records(table).get(key)
+        if _has_same_content(table, shown, stored):
+            return StoredObject(snapshot, table, key)
+        if stored is not None:
+            break
+    if table != "jobs":
+        return None
+    # After several releases between two snapshots, only the job's history has the versions in the middle.
+    for snapshot in (after, *earlier[:1]):
+        history = snapshot.records("job_versions")
+        # A request in a Raft log lacks the number that the servers gave its version, so all others are tried too.
+        versions = sorted((each[2] for each in history if each[:2] == key), reverse=True)
+        for version in (index_of(shown, "Version"), *versions):
+            if _has_same_content(table, shown, history.get((*key, version))):
+                return StoredObject(snapshot, table, key, version)
+    return None
+
+
+def _has_same_content(table: str, shown: bytes, stored: Buffer | None) -> bool:
+    if stored is None:
+        return False
+    if table == "variables":  # `changes_of()` omits the encrypted items.
+        return pick(shown, {"Data": None}) == pick(stored, {"Data": None})
+    return not changes_of(table, shown, bytes(stored))
+
+
+def recovered_files(stored: StoredObject) -> Any:
+    """Write an object's recovery files, and return a page with the commands.
+
+    They are not written beside the snapshot, because its directory may be evidence.
+    """
+    write = partial(write_files, stored.snapshot, [stored.selector])
+    folder, written = write_new(str(Path("recovered").absolute()), "", write)
+    commands = "\n".join(escaped(each.command) for each in written if each.has_command)
+    remarks = "".join(f"<p>{escaped(remark)}</p>" for each in written for remark in each.remarks)
+    if stored.table == "variables":
+        remarks += "<p>If the variable still exists, add <code>-force</code> after <code>put</code> to replace it.</p>"
+    return prose(
+        f"<p>Wrote {stored.to_html()} to the directory "
+        f"<code>{escaped(str(folder))}</code>. Its files may contain secrets.</p>"
+        f"{remarks}<p>Nothing was sent to a cluster. To recover the object, run this in a terminal:</p>"
+        f'<pre tabindex="0" style="white-space:pre-wrap">{commands}</pre>'
+    )
+
+
+def recovery_form(stored: StoredObject, client: Client, cluster_id: str, on_written: Callable[[], None]) -> Any:
+    """Return a dry run of recovering an object into a live cluster, with a form that confirms the write."""
+    backup, wanted = stored.snapshot, [stored.selector]
+    plan = recover(client, backup, wanted, dry_run=True, overwrite=True)
+    heading = f"<p>Recovery of {stored.to_html()}:</p>"
+    result, message = prose(heading + plan._repr_html_()), prose()
+    page = stack([result])
+    if plan.steps["Action"].isin(["same", "blocked"]).all():
+        return page
+    confirmation = cluster_id[:CONFIRMATION_LENGTH]
+    what = "ANOTHER CLUSTER's object" if plan._origin.warning else "this"  # The warning may be off the screen.
+    typed = field(f"To write {what} to {client.address}, type {confirmation}, the prefix of its cluster ID:")
+
+    def write() -> None:
+        recover_button.disabled = True
+        page.children = [result, message]
+        with errors_in(message):
+            recovery = prepare_recovery(client, backup, wanted, dry_run=False, overwrite=True, confirmed=plan)
+            write_recovery(client, backup, recovery)
+            result.value = heading + recovery._repr_html_()
+            on_written()
+
+    recover_button = button("Recover", write, button_style="danger", disabled=True)
+
+    def unlock(_: Any) -> None:
+        recover_button.disabled = not confirms(typed.value, cluster_id)
+
+    typed.observe(unlock, "value")
+    page.children = [result, strip([typed, recover_button])]
+    return page

@@ -1,1 +1,0 @@
-"""Replaces the state of the servers: saves it, uploads a snapshot, and checks the result."""

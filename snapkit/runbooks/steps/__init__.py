@@ -1,0 +1,1 @@
+"""The functions behind the steps of the runbooks. A runbook's class has their order."""

@@ -1,0 +1,1 @@
+"""The steps of restore-cluster and undo-restore. They pass on `RestoreProgress`."""

@@ -1,0 +1,1 @@
+"""The steps of lost-quorum and server-will-not-start."""

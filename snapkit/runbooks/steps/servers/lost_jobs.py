@@ -1,0 +1,98 @@
+"""The last check of the runbooks after which the servers may have an older state than the clients. It only reads."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable
+from typing import NamedTuple
+
+from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.manual import manual_page
+from snapkit._internal.model.jobs import JobKey
+from snapkit.client.polling import poll
+from snapkit.client.served import is_served_snapshot
+from snapkit.errors import SnapshotError, as_sentence
+from snapkit.restore.clients.desired_counts import Goals
+from snapkit.restore.clients.job_watch import JobWatch
+from snapkit.restore.clients.job_watch_result import Workloads
+from snapkit.restore.clients.restart_safety import saved_traits
+from snapkit.runbooks.engine.step_runner import pause
+from snapkit.runbooks.runbook import Runbook
+from snapkit.snapshot import Snapshot
+
+CONNECT_TIME = 45.0  # seconds in which a client finds a new leader
+REPORT_TIME = 45.0  # seconds in which it then reports the tasks that a reboot has ended
+MAX_LISTED = 10  # jobs in a sentence
+_STATE_GONE_BACK = manual_page("broken-server.md#the-state-has-gone-back")
+_CHECK_AGAIN = "Run the step “Check the result” again before you restart an agent."
+_IF_GONE = "If a node is gone, Nomad by default moves its jobs 5 minutes after the election, with empty sticky disks."
+
+
+class JobCheck(NamedTuple):
+    """What the clients show of the service and system jobs."""
+
+    text: str
+    todo: str = ""  # the task for the jobs that were not seen running
+
+
+def check_jobs(run: Runbook, download: Callable[[], Snapshot], text: str, *, may_pause: bool = True) -> JobCheck:
+    """Pause if Nomad lists allocations as running that their clients have lost. `text`: the step's result so far."""
+    try:
+        with download() as live:
+            workloads, lost = _watch(run, Goals(live))
+            doubtful = {each.job for each in workloads.allocations if each.state in ("unknown", "lost")}
+            route = restore_route(live, doubtful)
+    except SnapshotError as error:  # The servers are recovered all the same.
+        return JobCheck("The jobs were not checked.", f"{as_sentence(error.message)} {_CHECK_AGAIN}")
+    tasks = []
+    if lost:
+        problem = (
+            f"Nomad lists allocations of {_join_job_names(lost)} as running, and their clients have no such tasks."
+        )
+        if may_pause:
+            advice = (
+                "Don't restart any agent, and don't submit any job. Unless you have a backup that is newer than the "
+                f"servers' state, save that state as a backup. Restore the backup {route}"
+            )
+            pause(f"{text} But {problem}", advice)
+        tasks.append(f"{problem} If the servers have lost writes, follow {_STATE_GONE_BACK}.")
+    if unknown := doubtful - lost:
+        tasks.append(f"The clients of {_join_job_names(unknown)} have not confirmed that the tasks run. {_CHECK_AGAIN}")
+        tasks.append(_IF_GONE)
+    if idle := [job for job, state in workloads.jobs.items() if state in ("starting", "failed")]:
+        tasks.append(f"These jobs do not run, or not yet: {_join_job_names(idle)}. `nomad job status` shows why.")
+    return JobCheck(workloads.summary, " ".join(tasks))
+
+
+def restore_route(state: Snapshot, jobs: Iterable[JobKey]) -> str:
+    """Return the words after "Restore the backup", for servers that may lack these jobs' newest allocations."""
+    if any(saved_traits(state, job).is_sticky for job in jobs):
+        way = f"Instead of the rest of this runbook, follow {_STATE_GONE_BACK}."
+        return f"on EMPTY servers, because only that keeps newer sticky data. {way}"
+    return "with the runbook restore-cluster. Then run this cell again."
+
+
+def _watch(run: Runbook, goals: Goals) -> tuple[Workloads, set[JobKey]]:
+    """Wait for the clients. Return what they run, and the lost jobs if an allocation has stayed lost."""
+    watch = JobWatch(run.client, goals)
+
+    def silent() -> list[str]:
+        return [each.id for each in watch.read(goals.jobs).allocations if each.sign == "silent"]
+
+    def lost() -> set[str]:
+        return {each.id for each in watch.read(goals.jobs).allocations if each.state == "lost"}
+
+    if not is_served_snapshot(run.client):
+        run.wait_until_empty(silent, CONNECT_TIME)
+    # A short `timeout` does not shorten this wait: a late report would be taken for a loss.
+    at_first = lost()
+    if poll(lambda: at_first & lost(), REPORT_TIME, pause=1):
+        watch.start_over()  # A task may have started without a report.
+    workloads = watch.read(goals.jobs)
+    at_last = {each.id: each.job for each in workloads.allocations if each.state == "lost"}
+    if at_first.isdisjoint(at_last):
+        return workloads, set()
+    return workloads, set(at_last.values())
+
+
+def _join_job_names(jobs: Collection[JobKey]) -> str:
+    return listed(sorted(map(key_text, jobs)), MAX_LISTED)
