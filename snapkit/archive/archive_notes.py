@@ -63,9 +63,8 @@ def note_rest(source: Source, archive: Archive) -> None:
         if warning.leaves_out_saves:
             note_other_saves(archive.source, warning.message)
     if archive.kind == "raft directory" and isinstance(source, str | os.PathLike):
-        from snapkit.archive.discovery.skipped_backup_notes import (
-            note_beside_state,  # Opening one file needs no search for backups.
-        )
+        # Opening one file needs no search for backups.
+        from snapkit.archive.discovery.skipped_backup_notes import note_beside_state
 
         others = [Path(path) for warning in archive.warnings for path in warning.unread_paths]
         note_beside_state(Path(expand_home(source)), others)

@@ -148,9 +148,8 @@ class TimelineBrowser(Browser):
         self._note_copies(snapshots)
         self._lay_out([strip(controls), self.picture], [self.grid.widget], steps)
         self._shows_all = False  # whether the button All was clicked last, or Snapshots
-        self._included: Mask = np.ones(
-            len(events), dtype=bool
-        )  # whether each event matches the dropdowns and the filter
+        # whether each event matches the dropdowns and the filter
+        self._included: Mask = np.ones(len(events), dtype=bool)
         self._span = self._times.limits  # the time in the chart
         self._draw()
 

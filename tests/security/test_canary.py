@@ -295,9 +295,8 @@ def test_a_command(
     words: tuple[str, ...], known: dict[str, list[object]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(
-        "snapkit.cli.commands.log.time", mock.Mock(sleep=mock.Mock(side_effect=SystemExit))
-    )  # for --follow
+    # for --follow
+    monkeypatch.setattr("snapkit.cli.commands.log.time", mock.Mock(sleep=mock.Mock(side_effect=SystemExit)))
     given = arguments(COMMANDS[words], known)
     statuses = set()
 

@@ -81,9 +81,8 @@ def unwrap(
 
 def _unwrap_once(content: Spool, budget: Budget) -> Unwrapped:
     """Remove the outermost wrapper."""
-    if layer := _line_ends(content, budget) or _unwrap_concatenated(
-        content, budget
-    ):  # such a file begins like a plain snapshot
+    # such a file begins like a plain snapshot
+    if layer := _line_ends(content, budget) or _unwrap_concatenated(content, budget):
         return layer
     if is_plain(content.bytes[:BLOCK]):
         return None

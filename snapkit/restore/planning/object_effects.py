@@ -92,9 +92,8 @@ class Effect:
 def effects(live: Snapshot, backup: Snapshot) -> list[Effect]:
     """Return the effects of restoring a backup into a cluster with the state `live`."""
     changes = compare(live, backup, tables=MANAGED)
-    paths: defaultdict[tuple[str, Any], list[tuple[str, str]]] = defaultdict(
-        list
-    )  # by object: path, and text in the ID
+    # by object: path, and text in the ID
+    paths: defaultdict[tuple[str, Any], list[tuple[str, str]]] = defaultdict(list)
     row: Any
     for row in changes.fields.itertuples():
         if row.Path == "Hash" or (row.Table in _RUNTIME and _RUNTIME[row.Table].match(row.Path)):

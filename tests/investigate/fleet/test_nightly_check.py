@@ -93,10 +93,11 @@ def test_clusters_are_named_by_folder_or_by_the_user(tmp_path: Path) -> None:
     assert kinds(result) == ["wrong-folder"]
     assert f"`--name {THERE[:8]}=cluster-{THERE[:8]}`" in result.to_text().replace("\n    ", " ")
     assert kinds(checked(flat, store, max_age=timedelta(days=1), names=[f"{THERE[:8]}=stage"])) == []
+    # The store remembers its cluster.
     assert [cluster.name for cluster in checked(flat, store, max_age=timedelta(days=1)).clusters] == [
         "flat",
         "stage",
-    ]  # The store remembers its cluster.
+    ]
     assert set(Catalog(str(flat), store=store).sql("SELECT DISTINCT Cluster FROM snapshots")["Cluster"]) == {
         "flat",
         "stage",

@@ -233,9 +233,8 @@ def test_only_the_parameter_accept_gives_up_a_disk_in_the_runbook(friday, tmp_pa
     run.plan([DATA_LOST]), run.restore()
     assert run.outcome.status == "restored"
 
-    monkeypatch.setattr(
-        "snapkit.restore.sticky_disks.undo_disks.with_saves", lambda _, jobs: jobs
-    )  # The tasks have run.
+    # The tasks have run.
+    monkeypatch.setattr("snapkit.restore.sticky_disks.undo_disks.with_saves", lambda _, jobs: jobs)
     undo = snapkit.UndoRestore(**options)
     undo.connect()
     assert ("first checks" in repr(undo.plan())) == (not confirm)
@@ -254,9 +253,8 @@ def test_an_interrupted_upload_can_be_repeated_with_the_acceptance(friday, tmp_p
     client = client_of(friday)
     journal = tmp_path / "restore.jsonl"
     with monkeypatch.context() as killed:
-        killed.setattr(
-            "snapkit.restore.upload.before.confirm_plan.check_restore", lambda *_: []
-        )  # They were saved then.
+        # They were saved then.
+        killed.setattr("snapkit.restore.upload.before.confirm_plan.check_restore", lambda *_: [])
         killed.setattr(snapkit.Client, "restore", mock.Mock(side_effect=KeyboardInterrupt))
         with pytest.raises(KeyboardInterrupt):
             snapkit.apply_restore(

@@ -83,9 +83,8 @@ def begin(
                 with RestoreSession(RestoreRun(client, log, options), source) as session:
                     yield session
             except SnapshotError:
-                if (
-                    log.last(JournalStep.UPLOAD) is None
-                ):  # nothing was sent, so remove the files that would block a retry
+                # nothing was sent, so remove the files that would block a retry
+                if log.last(JournalStep.UPLOAD) is None:
                     if before is not None and log.last(JournalStep.SAFETY_SAVE, "begun"):
                         before.unlink(missing_ok=True)
                     if is_new:
