@@ -7,6 +7,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import warnings
 from collections import defaultdict
 from dataclasses import replace
 from itertools import pairwise
@@ -254,7 +255,11 @@ def test_who_did_it_could_do_it_and_is_its_author(series):
         for use in uses[uses["Index"] > earlier.meta.index].itertuples(index=False):
             assert authors.get((use.Key[:2], use.Index), use.ID) == use.ID, use.KeyText
             if use.Table == "job_versions" and (use.ID,) in later.records("acl_tokens"):
-                could = series.ask(snapkit.who_could, later, "submit-job", use.Key[0], since=earlier)
+                with warnings.catch_warnings():
+                    # A stopped job outlives its namespace, and who_could() warns of a namespace that is gone.
+                    if all(use.Key[:1] not in each.records("namespaces") for each in (earlier, later)):
+                        warnings.filterwarnings("ignore", f"There is no namespace {use.Key[0]}")
+                    could = series.ask(snapkit.who_could, later, "submit-job", use.Key[0], since=earlier)
                 assert use.ID in set(could["AccessorID"]), use.KeyText
 
 
