@@ -155,6 +155,7 @@ def test_a_url_gets_one_warning_and_is_not_requested_again(log: Path) -> None:
     assert "not checked for changes, because entry 2 has no local file" in problem.message
 
 
+@pytest.mark.essential
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no /dev/fd")
 @pytest.mark.parametrize("is_old_entry", [False, True])
 def test_redirected_input_is_not_accused(log: Path, snap: Path, is_old_entry: bool, monkeypatch) -> None:

@@ -83,6 +83,7 @@ def test_only_a_tag_explains_a_job_above_its_index_row(jobs_row, versions_row, i
     assert index_warnings(archive) == ["table indexes, jobs"] * is_accused
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(("has_moved_keys", "expected"), [(True, set()), (False, {"root_key_meta"})])
 def test_root_keys_that_an_upgrade_has_moved_are_not_called_deleted(has_moved_keys, expected):
     keys = [{"KeyID": "k", "CreateIndex": 9, "ModifyIndex": 9}] * has_moved_keys

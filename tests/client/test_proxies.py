@@ -259,6 +259,7 @@ def test_each_release_is_believed_at_once(tmp_path, each_release):
             assert client.find(path) is None
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(("status", "body"), [(401, "Unauthorized"), (403, "Forbidden")])
 def test_the_socket_of_a_task_is_not_taken_for_a_proxy(status, body):
     request = "GET /v1/operator/snapshot"

@@ -14,6 +14,7 @@ import pytest
 
 import snapkit
 from snapkit._internal.hash_chain import GENESIS, canonical, digest
+from snapkit._internal.source_notes import SeriesWarning
 from snapkit.errors import SnapshotError
 from snapkit.investigate.case import Examined, Mark
 from tests.cli import run
@@ -148,9 +149,13 @@ def test_a_case_says_that_it_does_not_check_a_url(tmp_path: Path) -> None:
         case.mark(Mark("x", {}, [Examined("s3://backups/nomad.snap", snapshot_id)]))
     assert case.to_text().count("s3://backups/nomad.snap (not checked for changes") == 2
     assert statuses(case) == [("unknown", "not checked", "1"), ("unknown", "not checked", "2")]
-    assert case.altered() == []
+    with pytest.warns(SeriesWarning, match="Not checked for changes.*: s3://backups/nomad.snap$"):
+        assert case.altered() == []
+    ran = run("case", case.path, "--note", "This prints no entry with the URL.")
+    assert (ran.status, "note: Not checked for changes" in ran.err) == (0, True)
 
 
+@pytest.mark.essential
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no named pipes in the file system")
 def test_a_pipe_is_neither_read_again_nor_accused(tmp_path: Path, evidence: Path) -> None:
     case = snapkit.Case(tmp_path / "case.jsonl")
@@ -161,7 +166,8 @@ def test_a_pipe_is_neither_read_again_nor_accused(tmp_path: Path, evidence: Path
 
     old = {"source": "/dev/fd/63", "id": "", "taken": "", "path": "/dev/fd/63", "sha256": digest(b"")}  # of 0.17.0
     case.path.write_bytes(canonical(case.entries[0] | {"snapshots": [old]}))
-    assert (case.altered(), statuses(case)[0][1]) == ([], "not checked")
+    with pytest.warns(SeriesWarning, match="/dev/fd/63"):
+        assert (case.altered(), statuses(case)[0][1]) == ([], "not checked")
 
 
 def test_an_altered_case_file_is_refused(tmp_path: Path) -> None:

@@ -8,11 +8,12 @@ from typing import Annotated
 
 import typer
 
+from snapkit._internal.source_notes import SeriesWarning
 from snapkit._internal.urls import as_argument
 from snapkit.cli.app import app
 from snapkit.cli.inputs import opened, require_free
 from snapkit.cli.options import FILE, Identity, Output, Overwrite, argument, option
-from snapkit.cli.output import echo, print_prose
+from snapkit.cli.output import echo, print_prose, warnings_as_notes
 from snapkit.errors import SnapshotError
 
 
@@ -60,7 +61,9 @@ def case(
     print_prose(opened_case.to_text(entries))
     if output is not None:
         echo(f"HTML page of the case: {output}")
-    if altered := opened_case.altered():
+    with warnings_as_notes(SeriesWarning):
+        altered = opened_case.altered()
+    if altered:
         for name in altered:
             echo(f"{name} is missing, or changed since it was examined.", err=True)
         raise typer.Exit(1)

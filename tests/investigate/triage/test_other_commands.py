@@ -43,6 +43,7 @@ def test_an_ordinary_command_raises_no_finding(place, line):
     assert rules(job(), job_with(place, line)) == rules(job(), job_with(place, "true"))
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("ordinary", "attack", "rule"),
     [
