@@ -149,3 +149,17 @@ def test_case_files_open_and_go_on():
     case.note("One more")
     assert [entry["title"] for entry in case.entries] == ["acl_policies anonymous", "Note", "Note"]
     assert [entry["note"] for entry in case.entries] == ["Who wrote this?", "Called the on-call engineer", "One more"]
+
+
+@written_by("0.18.0")
+def test_the_evidence_the_case_and_the_audit_log_of_one_investigation_go_on(monkeypatch):
+    unpack("stored.tar.xz")
+    monkeypatch.chdir("stored")
+    assert "intact; newest entry 1" in output_of("verify", "--check-evidence", "evidence.jsonl")
+    assert Case("case.jsonl").entries == entries_of("case.jsonl")
+    assert "Before the outage" in run("case", "case.jsonl").out
+    before = Path("audit.jsonl").read_bytes()
+    assert run("log", "server", "--append", "audit.jsonl").status == 0
+    assert Path("audit.jsonl").read_bytes() == before
+    writes, gaps = log_audit.read("audit.jsonl")
+    assert (len(writes), gaps) == (sum(line["kind"] == "write" for line in entries_of("audit.jsonl")), [])

@@ -225,3 +225,14 @@ def test_a_prompted_restore_is_only_checked_again_and_rolls_back_after_a_confirm
     assert served.uploads == 0
     ran = run("restore", "--rollback", journal, *served.options, "--json")
     assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 1), ran
+
+
+@pytest.mark.slow
+@written_by("0.18.0")
+def test_a_previewed_rollback_is_only_checked_again(serve):
+    unpack("stored.tar.xz")
+    journal = "stored/restore.jsonl"
+    assert [entry.about["previewed"]["index"] for entry in read(journal) if "previewed" in entry.about] == [75]
+    served = serve("stored/rolled-back.snap", plan_in("stored"))
+    ran = run("restore", "--resume", journal, "--timeout", "0", "--json")
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 0), ran

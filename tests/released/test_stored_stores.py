@@ -95,6 +95,16 @@ def test_a_store_has_its_flat_tables(store, backups):
     assert json.loads(ran.out) == [{"tasks": 4, "counts": 4}]
 
 
+@written_by("0.18.0")
+def test_a_store_has_the_jobs_of_its_backups(monkeypatch):
+    unpack("stored.tar.xz")
+    monkeypatch.chdir("stored")
+    query = "SELECT count(*) AS jobs FROM jobs"
+    with duckdb.connect("fleet/fleet.duckdb", read_only=True) as connection:
+        assert connection.sql(query).fetchall() == [(10,)]
+    assert json.loads(run("fleet", "sql", "backups/*.snap", query, "--store", "fleet", "--json").out) == [{"jobs": 10}]
+
+
 # -- `fleet check`
 
 
