@@ -51,7 +51,7 @@ def client(operator, monkeypatch):
 def prompts(monkeypatch):
     asked = []
     monkeypatch.setattr("snapkit.runbooks.engine.read_parameters.is_attended", lambda: True)
-    for module in ("runbook", "lock_out.steps"):
+    for module in ("runbook", "steps.lost_token.lock_out_step"):
         monkeypatch.setattr(f"snapkit.runbooks.{module}.ask", lambda text: asked.append(" ".join(text.split())) or "")
     return asked
 

@@ -17,6 +17,7 @@ class ReadParameters:
         self._steps: list[str] = []  # their titles, in the order in which they first ran
         #: A parameter -> the position of the last step that reads it, and the value that this step got, as text.
         self._read = {name: (-1, self._current_text(name)) for name in read_at_start}
+        self._at_start = {name: text for name, (_, text) in self._read.items()}
 
     def note_arguments(self, step: str, arguments: Mapping[str, object]) -> None:
         """Note the parameters that a step reads now. If an earlier step runs again, the plan keeps its old values."""
@@ -33,10 +34,16 @@ class ReadParameters:
 
     def warning(self, step: str) -> str:
         """Name the changes that a step does not use, without their values. Empty if there are none."""
+        last = self._steps.index(step) if step in self._steps else len(self._steps)
+        return self._warning_about({name: text for name, (position, text) in self._read.items() if position <= last})
+
+    def summary_warning(self) -> str:
+        """Return the same for the whole run. Any step may have used a value from its start."""
+        return self._warning_about({name: text for name, (_, text) in self._read.items()} | self._at_start)
+
+    def _warning_about(self, read: Mapping[str, str]) -> str:
         if not is_attended():  # papermill runs the cells in order, and a team's cell may reuse a name.
             return ""
-        last = self._steps.index(step) if step in self._steps else len(self._steps)
-        read = {name: text for name, (position, text) in self._read.items() if position <= last}
         changed = [f"`{name}`" for name in sorted(read) if read[name] != self._current_text(name)]
         if not changed:
             return ""

@@ -14,6 +14,7 @@ from typing import NoReturn
 import numpy as np
 
 from snapkit._internal.display.dates import format_time
+from snapkit._internal.display.text import counted
 from snapkit._internal.parameters import as_text
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import advice_for
@@ -22,8 +23,11 @@ from snapkit.restore.planning.plan import ConfirmationError
 from snapkit.runbooks.engine.next_runbook import with_next_runbook
 from snapkit.runbooks.engine.prompts import is_attended
 from snapkit.runbooks.engine.show_and_scroll import quiet_stop, show, show_in_place
+from snapkit.runbooks.engine.summary import Goal
 from snapkit.runbooks.engine.timeline import CONFIRMED, SEEN, WRITTEN, Entry, Timeline
 from snapkit.runbooks.verdict import Detail, StepFailedError, Verdict
+
+MAX_WRITES = 5  # in the summary's text; its timeline has all
 
 
 class OutOfOrderError(SnapshotError):
@@ -53,15 +57,19 @@ class StepRunner:
     """The part of `Runbook` that knows nothing of clusters and backups."""
 
     practice: bool  #: Whether this is a practice run. It contacts no cluster
+    _goal = Goal()
 
     def __init__(self) -> None:
         self.verdicts: dict[str, Verdict] = {}
+        self._outdated: list[str] = []  # the steps that lost their verdicts, because an earlier step ran again
         self._timeline = Timeline()
         self._replacements: dict[str, str] = {}  # for strings that differ between two practice runs
         self._step = ""  # the title of the current step
         self._confirmations: list[Detail] = []  # the records of the confirmations in it; in practice, their prompts
         self._may_have_written = False  # whether it has begun to write, or is a team's own step
-        self._has_written = False  # whether any step has begun to write
+        self._has_written = False  # the same for any step
+        self._writes: list[tuple[str, str]] = []  # the step and the text of each write of this run
+        self._current_writes: dict[str, int] = {}  # a step -> where the writes of its latest attempt begin in that list
 
     def _timeline_file(self) -> Path | None:
         """Return the file that stores the timeline, or None to keep it in memory."""
@@ -70,18 +78,26 @@ class StepRunner:
     def run_step(self, title: str, function: Callable[[], Verdict | str | None]) -> Verdict:
         """Run a function as a step, which the summary then lists. It also runs in practice mode.
 
+        If a step is repeated, the steps that you ran after it have to be repeated too.
+
         Args:
             title: The name of the step.
             function: Returns `ok(…)`, a text or None if the step has passed. To fail it, it calls `fail(…)` or
                 raises any exception. If it returns False, a result that is not `ok` or a process that has failed,
                 the step gets a warning, and the run continues.
         """
+        self._has_written = True  # snapkit can't see what the function does.
+        return self._attempt(title, function, may_write=True)
+
+    def _attempt(self, title: str, function: Callable[[], Verdict | str | None], *, may_write: bool) -> Verdict:
+        self._outdate_steps_after(title)
+        self._current_writes[title] = len(self._writes)
         record = partial(self._record, uuid.uuid4().hex, self._clock(), title)
         outer_step = self._step  # A step may call another.
         outer_may_have_written = bool(outer_step) and self._may_have_written
         self._step = title
         self._confirmations = []
-        self._may_have_written = True  # `@step` knows better
+        self._may_have_written = may_write
         record(Verdict("failed", "The step was interrupted."), has_ended=False)
         try:
             with phase(title), advice_for("runbook"):
@@ -97,7 +113,7 @@ class StepRunner:
                 self._show_stop(verdict)
             raise step_failure(title, verdict) from error
         except KeyboardInterrupt as interrupt:
-            written = "It has written nothing."
+            written = "This attempt has written nothing."
             if self._may_have_written:
                 written = "It may have written some or all of its changes."
             self._show_stop(record(Verdict("failed", f"The step was interrupted. {written}")))
@@ -116,10 +132,26 @@ class StepRunner:
             return record(self.ok(text, warn=True, todo=f'Find out why the step "{title}" returned {failure}.'))
         return record(self.ok(as_text(result) or "Done."))
 
+    def _outdate_steps_after(self, title: str) -> None:
+        """Discard the verdicts that may rest on an earlier attempt of a step. A failure stays until it is repaired.
+
+        The goal has the order of its steps. They read nothing from a team's steps, whose place is where they ran.
+        """
+        steps = self._goal.steps
+        later_steps = steps[steps.index(title) + 1 :] if title in steps else ()
+        has_reached_title = False
+        for other, verdict in list(self.verdicts.items()):
+            has_reached_title |= other == title or other in later_steps
+            is_later = other in later_steps if other in steps else has_reached_title and other != title
+            if is_later and verdict.status != "failed":
+                del self.verdicts[other]
+                self._outdated.append(other)
+
     def _record(self, attempt: str, started: str, title: str, verdict: Verdict, *, has_ended: bool = True) -> Verdict:
         """Keep the verdict of an attempt, and return it as it is displayed."""
         shown = self._for_display(verdict)
         self.verdicts[title] = shown
+        self._outdated = [other for other in self._outdated if other != title]
         if self._timeline.file is None:
             self._timeline.file = self._timeline_file()
         ended = self._clock() if has_ended else ""
@@ -132,8 +164,9 @@ class StepRunner:
         for title, earlier in self.verdicts.items():
             if title != self._step:
                 sentences.append(earlier.outcome)
-        if not self._may_have_written:
-            sentences.append(self._about_writes() or "This step has written nothing.")
+        sentences.append(self._about_writes())
+        if self._has_written and not self._may_have_written:
+            sentences.append("This attempt has written nothing.")
         sentences.append("To continue, run this cell and those below it. If you change a parameter, run all cells.")
         state = " ".join(filter(None, sentences))
         details = (*verdict.details, state) if verdict.needs_action else (state, *verdict.details)
@@ -147,6 +180,8 @@ class StepRunner:
         clock = format_time(at) if at and not self.practice else self._clock()
         entry = Entry(uuid.uuid4().hex, clock, self._name, self._step, WRITTEN, self._reword(text), "", deleted_token)
         self._timeline.add(entry)
+        self._writes.append((self._step, entry.text))
+        self._begin_writing()
 
     def _saw(self, observations: Mapping[str, str]) -> None:
         """Add observations to the timeline, each only the first time. Their keys identify them."""
@@ -156,14 +191,30 @@ class StepRunner:
                 self._timeline.add(Entry(key, self._clock(), self._name, self._step, SEEN, self._reword(text)))
 
     def _about_writes(self) -> str:
-        """Say if this run has written nothing, or has no timeline. The outcomes of the steps describe its writes."""
+        """Say if this run has written nothing, has writes that no step's outcome describes, or has no timeline."""
         if self._has_written:
-            return self._timeline.gap
+            return f"{self._about_other_writes()} {self._timeline.gap}".strip()
         if self._timeline.gap:
             return f"snapkit has changed nothing in this run. {self._timeline.gap}"
         if any(entry.status in (CONFIRMED, WRITTEN) for entry in self._timeline.entries()):
             return "snapkit has changed nothing in this run. The timeline has the writes of earlier runs."
+        if self._timeline.has_earlier_runs:  # A team's own step may have written in one.
+            return "snapkit has changed nothing in this run."
         return "snapkit has changed nothing."
+
+    def _about_other_writes(self) -> str:
+        """Name the writes of attempts that have failed, or that were repeated or outdated since."""
+        texts = []
+        for position, (title, text) in enumerate(self._writes):
+            has_passed = title in self.verdicts and self.verdicts[title].status != "failed"
+            if not has_passed or position < self._current_writes[title]:
+                texts.append(text)
+        if not texts:
+            return ""
+        sentences = ["Earlier in this run:", *texts[:MAX_WRITES]]
+        if len(texts) > MAX_WRITES:
+            sentences.append(f"The timeline has {counted(len(texts) - MAX_WRITES, 'more write')}.")
+        return " ".join(sentences)
 
     def _clock(self) -> str:
         return "" if self.practice else format_time(datetime.now(UTC))

@@ -85,6 +85,11 @@ class Timeline:
             f"have done, and may not be recorded. {TAKE_OVER}"
         )
 
+    @property
+    def has_earlier_runs(self) -> bool:
+        """Whether the file has entries that this run has not added."""
+        return not {entry.id for entry in self._stored()} <= {entry.id for entry in self._entries}
+
     def entries(self) -> list[Entry]:
         """Return all entries in the order in which they ended, so a confirmation precedes the result of its step."""
         stored = self._stored()
