@@ -25,11 +25,6 @@ THURSDAY = "~/data/v2.0.5/thursday.snap"
 VALUES = {
     "": {"download": "~/fetched.snap", "report": "~/report.html", "store": "~/store", "practice": True},
     "02-explore-state": {"snapshot": THURSDAY},
-    "04-restore-runbook": {
-        "archive": THURSDAY,
-        "objects": ["variables/payments/psp/credentials", "jobs/payments/payments"],
-        "work": "~/work",
-    },
     "05-forensics": {"newest": 2},
     "06-fleet": {"backups": "~/data/v2.0.5/t*.snap"},
     "runbooks/lost-token": {"backup": THURSDAY, "leaked": "management"},
@@ -62,7 +57,7 @@ def defaults_of(path):
 FOLDER = ROOT / "notebooks"
 PATHS = sorted(path for path in FOLDER.rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)
 NOTEBOOKS = {str(path.relative_to(FOLDER).with_suffix("")): values for path in PATHS if (values := defaults_of(path))}
-del NOTEBOOKS["04-restore"]  # A lesson with plain calls. papermill runs 04-restore-runbook.
+del NOTEBOOKS["04-restore"]  # A lesson with plain calls. papermill runs the runbooks.
 
 
 def values_of(notebook):
@@ -109,8 +104,6 @@ def test_each_form_gives_the_result_of_the_clean_one(shell, home, notebook):
         (home / "work").mkdir()
         parameters = {name: form(value, number) for name, value in values_of(notebook).items()}
         text = run(shell, notebook, parameters, to_the_end=notebook.startswith("runbooks/"))
-        if lesson := shell.user_ns.get("lesson"):  # Its later outputs have checksums that differ in each run.
-            text += f"{lesson.backup} {lesson.objects} {lesson.journal}"
         outputs.append(RANDOM.sub("", text).replace(str(home), "~"))
         assert outputs[-1].split("\\n") == outputs[0].split("\\n"), parameters
     assert not Path("~").exists()
@@ -122,7 +115,6 @@ def wrong_values():
             if isinstance(value, bool | int | float):
                 yield notebook, name, "flase" if isinstance(value, bool) else "ten"
     yield "01-open-and-verify", "address", ""
-    yield "04-restore-runbook", "address", ""
     yield "05-forensics", "newest", 0
     yield "06-fleet", "backups", ""
     yield "07-who-did-it", "accessor", "carol (contracter)"
@@ -132,11 +124,6 @@ def wrong_values():
 def test_the_error_for_a_wrong_value_names_the_parameter(shell, home, notebook, name, value):
     with pytest.raises(snapkit.SnapshotError, match=name):
         run(shell, notebook, values_of(notebook) | {name: value})
-
-
-def test_an_archive_of_another_cluster_needs_an_address(shell, home):
-    with pytest.raises(snapkit.SnapshotError, match="address"):
-        run(shell, "04-restore-runbook", {"archive": "~/data/who-did-it/monday.snap"})
 
 
 def test_a_token_is_found_by_its_name_and_by_each_form_of_its_id():
