@@ -21,17 +21,16 @@ LISTS = {"Args": "Parameters", "Attributes": "Attributes", "Raises": "Raises"}  
 
 def python_reference() -> str:
     """Return the contents, and an entry for each name."""
-    paths = _paths_by_object()
     contents = ["| topic | names in `snapkit` |", "| --- | --- |"]
     blocks = []
     for heading, modules in SECTIONS.items():
-        names = [path for path in _paths_in(modules) if paths[resolve_name(path)][0] == path]
+        names = list(_paths_in(modules))
         links = [_link(name) for name in names if name.count(".") == 1]
         if links:
             contents.append(f"| {heading} | {', '.join(links)} |")
         blocks.append(f"## {heading}")
         for name in names:
-            blocks += _entry(paths[resolve_name(name)], is_core=heading == CORE)
+            blocks += _entry(name, is_core=heading == CORE)
     return "\n" + "\n\n".join(["\n".join(contents), *blocks]) + "\n"
 
 
@@ -41,13 +40,9 @@ def _paths_in(modules: dict[str, str]) -> Iterator[str]:
 
 
 @cache
-def _paths_by_object() -> dict[Any, list[str]]:
-    """Return the paths of each function and class. The first is the heading of its entry."""
-    paths: dict[Any, list[str]] = {}
-    for modules in SECTIONS.values():
-        for path in _paths_in(modules):
-            paths.setdefault(resolve_name(path), []).append(path)
-    return paths
+def _paths_by_object() -> dict[Any, str]:
+    """Return the path of each function and class, which is the heading of its entry."""
+    return {resolve_name(path): path for modules in SECTIONS.values() for path in _paths_in(modules)}
 
 
 def _link(path: str) -> str:
@@ -59,8 +54,7 @@ def _anchor(path: str) -> str:
     return path.replace(".", "").lower()
 
 
-def _entry(paths: list[str], is_core: bool) -> Iterator[str]:
-    path, *other_paths = paths
+def _entry(path: str, is_core: bool) -> Iterator[str]:
     value = resolve_name(path)
     name = path.rpartition(".")[2]
     yield f'<a id="{_anchor(path)}"></a>'  # JupyterLab derives another anchor from the heading.
@@ -70,7 +64,6 @@ def _entry(paths: list[str], is_core: bool) -> Iterator[str]:
     else:
         yield _code(_signature(name, value))
         yield from _description(value)
-    yield from (f"Also available as `{other}`." for other in other_paths)
 
 
 # -- classes
@@ -88,7 +81,7 @@ def _class_blocks(name: str, cls: type, is_core: bool) -> Iterator[str]:
         yield from _description(constructor)
     for base in _bases(cls):
         if base in _paths_by_object():
-            yield f"It extends {_link(_paths_by_object()[base][0])}."
+            yield f"It extends {_link(_paths_by_object()[base])}."
 
     items = list(_fields(cls))
     sections = []

@@ -25,16 +25,7 @@ def test_each_function_and_class_is_defined_under_its_public_name():
     assert [name for name in snapkit._LAZY if getattr(snapkit, name).__name__ != name] == []
 
 
-@pytest.mark.parametrize(
-    ("command", "function"),
-    [
-        ("diff", "compare"),
-        ("restore", "plan_restore"),
-        ("report", "handout"),
-        ("redact", "redact_snapshot"),
-        ("overview", "cluster_overview"),
-    ],
-)
+@pytest.mark.parametrize(("command", "function"), [("diff", "compare"), ("restore", "plan_restore")])
 def test_a_package_with_the_name_of_a_command_names_its_function(command, function):
     assert f"`snapkit.{function}()`" in import_module(f"snapkit.{command}").__doc__
 
@@ -45,8 +36,18 @@ def test_the_name_of_a_command_leads_to_its_function_before_its_package_is_loade
         snapkit.diff("a.snap", "b.snap")
 
 
-@pytest.mark.parametrize(("tried", "function"), [("load", "open"), ("read", "open"), ("save", "fetch")])
-def test_a_name_from_other_libraries_leads_to_the_function(tried, function):
+@pytest.mark.parametrize(
+    ("tried", "function"),
+    [
+        ("load", "open"),
+        ("read", "open"),
+        ("save", "fetch"),
+        ("report", "handout"),
+        ("redact", "redact_snapshot"),
+        ("overview", "cluster_overview"),
+    ],
+)
+def test_a_name_from_a_command_or_another_library_leads_to_the_function(tried, function):
     with pytest.raises(AttributeError, match=rf"Use snapkit\.{function}\(\)"):
         getattr(snapkit, tried)
 
