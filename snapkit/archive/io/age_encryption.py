@@ -232,7 +232,7 @@ def parse_recipients(
             for number, line in later:
                 try:
                     keys.append(_parse_recipient(line, f"line {number} of the recipient", on_left_out))
-                except RecipientError as error:  # An error would stop a nightly job that has always saved.
+                except RecipientError as error:  # An error would stop the backup from being taken.
                     on_left_out(f"The backup is not encrypted for {error}")
             continue
         lines = list(_key_lines(_read_text(text, RecipientError, RECIPIENTS)))

@@ -69,7 +69,7 @@ def redact(
         ),
     ] = None,
     algorithm: Annotated[
-        int, option("How replacements are derived from the key. 1: the algorithm of the first release.", "NUMBER")
+        int, option("How replacements are derived from the key. 1: as in copies from snapkit 0.1.0.", "NUMBER")
     ] = REPLACEMENTS.number,
     check: Annotated[bool, option("Scan IN for secrets, and write nothing.")] = False,
     original: Annotated[

@@ -1,7 +1,7 @@
 """Builds the DataFrame of the placement chart.
 
-Programs rely on its rows, so it has its own selection: runs always count for their parent, pending allocations do not
-count, and unhealthy jobs without a running or failed allocation come last.
+Runs always count for their parent, pending allocations do not count, and unhealthy jobs without a running or failed
+allocation come last.
 """
 
 from __future__ import annotations
