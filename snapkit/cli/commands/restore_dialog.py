@@ -104,11 +104,14 @@ def ask(question: str, *, default: bool) -> bool:
         return typer.confirm(question, default=default, prompt_suffix=" ", err=True)
 
 
-def ask_for_id(question: str) -> str:
-    """Ask for a cluster's ID. Early keys are discarded, except a line with an ID: scripts with `ssh -t` send one."""
+def ask_for_id(question: str, *, accepts_errors: bool = False) -> str:
+    """Ask for a cluster's ID. Early keys are discarded, except a line with an ID: scripts with `ssh -t` send one.
+
+    If the answer accepts errors, that line is discarded too, because it was typed before they were shown.
+    """
     if sys.platform == "win32" or not sys.stderr.isatty():
         return prompt(question)
-    while select.select([sys.stdin], [], [], 0)[0]:
+    while not accepts_errors and select.select([sys.stdin], [], [], 0)[0]:
         line = os.read(sys.stdin.fileno(), MAX_LINE)  # A terminal returns one line at a time.
         if not line:  # Nobody would answer after the end of the input.
             raise typer.Abort

@@ -23,7 +23,7 @@ MAX_LINES = 20  # findings of one check in an outcome
 
 
 def show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> None:
-    """Print the outcome. Exit with 1 if the check has errors, with 2 if the cluster is not in the target state."""
+    """Print the outcome. Exit with 1 if work is left, and with 2 unless the cluster is known to have the state."""
     if outcome._plaintext_warning:
         note(outcome._plaintext_warning, kind="warning")
     if json_:
@@ -38,6 +38,8 @@ def show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> No
             "unclear": "Check the state and continue with --resume",
         }
         raise SnapshotError(outcome.message, outcome.journal, "" if is_rollback else advice[outcome.status])
+    if not outcome.state_ok:  # After status 1, a script may restart the agents.
+        raise SnapshotError(outcome.message, outcome.journal, "Resolve the errors above before you restart any agent")
     if not outcome.ok:
         raise typer.Exit(1)
 
@@ -81,6 +83,8 @@ def _to_json(outcome: Outcome) -> dict[str, Any]:
     jobs = outcome.workloads.jobs if outcome.workloads is not None else {}
     return {
         "Status": outcome.status,
+        "Ok": outcome.ok,
+        "StateOk": outcome.state_ok,
         "Message": outcome.message,
         "ServerError": outcome.server_error,
         "Journal": outcome.journal,

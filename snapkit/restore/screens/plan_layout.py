@@ -37,7 +37,7 @@ class PlanScreen:
     decision: str
     data_loss: str  # for a prompt: sentences that name the jobs whose sticky data is at risk
     unsaved_disks: frozenset[str]  # the allocations whose loss it names
-    lock_out: str = ""  # the warnings of an undone lock-out and of another cluster. Each prompt repeats them
+    lock_out: str = ""  # an undone lock-out, another cluster or a copy, unless `errors` has it. Each prompt has this
     undo: str = ""  # whether the restore can be undone. It comes before the decision
 
     def lines(self, *, file: Path | None = None, all_commands: bool = False, width: int = 0) -> list[str]:
@@ -65,6 +65,13 @@ class PlanScreen:
         for paragraph in filter(None, paragraphs):
             lines += [*map(plain_line, paragraph), ""]
         return lines[:-1]
+
+    def warning_lines(self, width: int = 0) -> list[str]:
+        """Return only the warnings, for a restore that shows no plan. The decision stands for the table's marks."""
+        decision = self.decision if any(mark for mark, *_ in self.table.rows) else ""
+        lines = [*(line for line in self.preface if line.kind == "warning"), *self.losses, *self.warnings]
+        lines += [Line(text, "warning") for text in (decision, self.lock_out) if text]
+        return list(laid_out(lines, width))
 
     def fragment(self, file: Path | None = None) -> str:
         """Return the screen as HTML. Without its `file`, the script is shown too."""

@@ -105,12 +105,21 @@ class RestoreRun:
         age = datetime.now(UTC) - datetime.fromisoformat(upload.time)
         return min(max(self.timeout - age.total_seconds(), 0), self.timeout)
 
-    def end(self, status: Status, message: str, checked: CheckResult | None = None, **details: object) -> Outcome:
+    def end(
+        self,
+        status: Status,
+        message: str,
+        checked: CheckResult | None = None,
+        *,
+        has_steps: bool = False,
+        **details: object,
+    ) -> Outcome:
         """Record the result in the journal, and return it. `checked`: None if nothing was sent or changed."""
         if checked is None:
             self.journal.end(status, message)
             return self.outcome()
-        self.journal.end(status, message, ok=checked.report.ok, state_ok=checked.report.state_ok, **details)
+        ok = checked.report.ok and not has_steps
+        self.journal.end(status, message, ok=ok, state_ok=checked.report.state_ok, **details)
         return replace(self.outcome(), report=checked.report, drift=checked.drift, workloads=checked.workloads)
 
     def outcome(self) -> Outcome:

@@ -26,6 +26,7 @@ from snapkit.client.upload_result import grew_from, raft_index, wait_for_snapsho
 from snapkit.restore.journal import Journal
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.planning.deployments import unfinished_deployments
+from snapkit.restore.planning.lock_out_warning import WOULD_UNDO, lock_out_findings, warning_text
 from snapkit.restore.planning.object_effects import effects
 from snapkit.restore.planning.plan import Plan, RestoreError
 from snapkit.restore.planning.preflight_inputs import release
@@ -155,6 +156,10 @@ def _require_no_writes(session: RestoreSession, live: Snapshot) -> None:
     backup = session.sent
     if not grew_from(live, backup, session.index_before):
         raise RestoreError("The cluster does not have the restored state any more.")
+    lock_out = warning_text(lock_out_findings(backup, live, session.run.journal.path.parent))
+    if lock_out and WOULD_UNDO not in session.run.accepted:
+        advice = f"Restart the agents instead. To restore it anyway, {remedy('accept', check=WOULD_UNDO)}"
+        raise RestoreError(f"The index was not raised, because that restores the backup again. {lock_out}", "", advice)
     if session.run.options.allow_changes:
         return
     by_nomad: set[tuple[str, tuple[str, ...]]] = set()
