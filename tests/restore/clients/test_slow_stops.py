@@ -1,4 +1,7 @@
-"""On real Nomad, no job that must run once is replaced while its newer task works. The tasks keep the record."""
+"""On real Nomad, no job that must run once is replaced while its newer task works. The tasks keep the record.
+
+A task that its client is still stopping does not count as running either.
+"""
 
 import os
 import shutil
@@ -11,10 +14,13 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from snapkit import Client
+from snapkit.archive.writing import write
+from snapkit.client.typed_reads import list_allocation_details
 from snapkit.restore.clients.job_watch_result import Allocation
 from snapkit.restore.clients.wait_for_removed_tasks import NewerTasks
 from snapkit.restore.journal import read
-from snapkit.restore.restore import apply, plan, resume
+from snapkit.restore.restore import apply_restore, plan_restore, resume_restore
+from snapkit.snapshot.edit import edited
 from tests.restore.terminal import END_OF_INPUT, HANG_UP, at_terminal
 from tests.support.agents import agent, bootstrap, servers, until, wait_for_key, wait_for_leader
 from tests.support.reports import wait_for_last_reports
@@ -73,9 +79,9 @@ class Lab:
         assert {name: self.turns(name) for name in self.jobs} == {name: list(releases) for name in self.jobs}
 
     def restore(self, **options):
-        planned = plan(self.client, self.backup)
+        planned = plan_restore(self.client, self.backup)
         options |= {"journal": self.journal, "confirm": planned.confirmation, "allow_changes": True}
-        return apply(self.client, planned, self.backup, **options)
+        return apply_restore(self.client, planned, self.backup, **options)
 
     def collect_old_allocations(self):
         """Otherwise a repair collects them. Its requests then wait in the client's queue, which hides an overlap."""
@@ -155,16 +161,47 @@ def test_a_restore_on_new_servers_waits(folder, raise_index):
             lab.worker.stop()
             lab.worker.start()
             until(
-                lambda: resume(lab.client, lab.journal, restart_lost=True).workloads.counts["default", "slow"].running
+                lambda: (
+                    resume_restore(lab.client, lab.journal, restart_lost=True)
+                    .workloads.counts["default", "slow"]
+                    .running
+                )
             )
         lab.assert_turns("old", "new", "old")
+
+
+def test_a_job_that_was_stopped_just_before_the_restore_is_not_running(folder):
+    with released(folder, {"slow": 600}) as lab:
+        lab.client.save(lab.backup, overwrite=True)
+        lab.client.delete("/v1/job/slow")
+        until(lambda: any(each.is_stopping and each.was_interrupted for each in list_allocation_details(lab.client)))
+        outcome = lab.restore(timeout=1)
+        assert (outcome.ok, outcome.workloads.not_running) == (False, [("default", "slow")])
+        lab.gate.unlink()
+        assert resume_restore(lab.client, lab.journal, restart_lost=True).ok
+        lab.assert_turns("old", "new", "new")
+
+
+def test_an_allocation_that_returns_is_lost_before_its_client_reports_it(folder):
+    def delay_the_report(alloc):
+        """A client reports an allocation only after the previous one has ended."""
+        alloc[b"PreviousAllocation"] = alloc[b"ID"]
+        return True
+
+    with released(folder, {"slow": 600}) as lab:
+        with lab.client.snapshot() as newer:
+            write(folder / "newer.snap", newer.archive.meta, edited(newer, {"allocs": delay_the_report}))
+        lab.restore(timeout=0)
+        lab.backup, lab.journal = folder / "newer.snap", folder / "second.jsonl"
+        outcome = lab.restore(timeout=1)
+        assert (outcome.ok, outcome.workloads.jobs) == (False, {("default", "slow"): "lost"})
 
 
 @pytest.mark.exhaustive
 def test_at_a_terminal_the_prompts_survive_a_second_enter_a_lost_connection_and_a_colleague(folder):
     with released(folder, {"slow": 10}) as lab:
         environment = {"NOMAD_ADDR": lab.server.address, "NOMAD_TOKEN": lab.token}
-        cluster_id = f"{plan(lab.client, lab.backup).confirmation}\n"
+        cluster_id = f"{plan_restore(lab.client, lab.backup).confirmation}\n"
         restore = ["restore", lab.backup, "--journal", lab.journal]
 
         status, screen = at_terminal(restore, [f"{cluster_id}\n", END_OF_INPUT], environment)
