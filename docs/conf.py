@@ -26,6 +26,7 @@ project = "snapkit"
 author = "the snapkit authors"
 version = release = snapkit.__version__
 extensions = ["myst_parser"]
+source_suffix = {".md": "markdown", ".myst": "markdown"}
 
 html_theme = "furo"
 html_title = f"snapkit {release}"
@@ -87,7 +88,8 @@ OUTSIDE = re.compile(r"\[([^\]]*)\]\(\.\./([^)#]+)\)")
 
 
 def link_outside(app: Sphinx, docname: str, source: list[str]) -> None:
-    """Rewrite links to project files outside docs/ so that they point to copies."""
+    """Rewrite links to project files outside docs/ so that they point to copies, or to the changelog's page."""
+    source[0] = source[0].replace("](../CHANGELOG.md", "](changelog.myst")
     if "/" not in docname:  # in reference/, `../` leads to another page
         source[0] = OUTSIDE.sub(r'<a href="project/\2">\1</a>', source[0])
 
@@ -115,7 +117,7 @@ def add_navigation(app: Sphinx, docname: str, source: list[str]) -> None:
     for section in sections:
         heading, _, text = section.partition("\n")
         links[heading] = PAGE_LINK.findall(text)
-    links["Reference"].append(ANSWERS)
+    links["Reference"] += ["changelog", ANSWERS]
     home = {page: heading for heading, pages in links.items() for page in pages}  # the last section that links to it
     for heading, pages in links.items():
         entries = "\n".join(page for page in dict.fromkeys(pages) if home[page] == heading)
