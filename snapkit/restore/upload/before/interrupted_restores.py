@@ -43,14 +43,18 @@ def find_interrupted(client: Client, journal: Path) -> EarlierRestore | None:
     return latest if latest is not None and latest.state in _UNFINISHED else None
 
 
+def latest_restore(client: Client, journal: Path) -> EarlierRestore | None:
+    """Return the cluster's latest restore. This reads `journal`, and the journals beside it or in this directory."""
+    restores = _nearby_restores(journal)
+    return _latest_of_cluster(client, restores) if restores else None
+
+
 def require_no_held_jobs(client: Client, journal: Path) -> None:
     """Raise an error if replicas still wait for the disks that were saved for the cluster's latest restore.
 
     Nomad lists them as running, so another plan would not know of their data.
     """
-    restores = list(_earlier_restores(journal))
-    if journal.parent.resolve() != Path.cwd():
-        restores += _earlier_restores(Path(journal.name))
+    restores = _nearby_restores(journal)
     if not any(restore.disks for restore in restores):
         return
     latest = _latest_of_cluster(client, restores)
@@ -77,6 +81,13 @@ def was_prompted(journal: Path) -> bool:
         if entry.step in (JournalStep.BEGIN, JournalStep.ROLLBACK):
             return entry.details.get("prompted", False)
     return False
+
+
+def _nearby_restores(journal: Path) -> list[EarlierRestore]:
+    restores = list(_earlier_restores(journal))
+    if journal.parent.resolve() != Path.cwd():
+        restores += _earlier_restores(Path(journal.name))
+    return restores
 
 
 def _earlier_restores(journal: Path) -> Iterator[EarlierRestore]:
