@@ -73,10 +73,10 @@ def value(client):
 @pytest.mark.parametrize(
     ("change", "names"),
     [
-        ("address = 'http://127.0.0.1:1'; run.connect()", "`address`"),
+        ("address = 'http://127.0.0.1:1'", "`address`"),
         ("practice = True; confirm = ''", "`confirm` and `practice`"),
         ("overwrite = False", "`overwrite`"),
-        ("objects[0] = 'jobs/shop/web'; run.list_missing(objects)", "`objects`"),
+        ("objects[0] = 'jobs/shop/web'", "`objects`"),
     ],
 )
 def test_a_skipped_cell_leads_to_a_prompt_although_confirm_is_set(change, names, client, prompts):
@@ -87,6 +87,34 @@ def test_a_skipped_cell_leads_to_a_prompt_although_confirm_is_set(change, names,
     [prompt] = prompts
     assert f"does NOT use your change of {names}." in prompt
     assert value(client) == "new"
+
+
+@pytest.mark.parametrize("cell", ["address = 'http://127.0.0.1:1'; run.connect()", "run.list_missing(objects)"])
+def test_nothing_is_written_from_an_outdated_plan(cell, client, prompts):
+    book = planned_recovery(client)
+    book.run(cell)
+    with pytest.raises(StepFailedError, match='"Plan" is outdated'):
+        book.run("run.recover()")
+    assert (prompts, value(client)) == ([], "new")
+
+
+@pytest.mark.parametrize("change", ["objects = ['jobs/shop/web']", "backup = 'other.snap'", "overwrite = False"])
+def test_the_summary_is_not_ok_for_other_parameters(change, client, prompts):
+    book = planned_recovery(client)
+    book.run("run.recover(); run.check(); run.wait_for_jobs()")
+    run = book.variables["run"]
+    assert run.finish().label == "OK"
+    book.run(change)
+    summary = run.finish()
+    assert (summary.label, "those of other parameters" in summary.text) == ("WARNING", True)
+    assert f"your change of `{change.split()[0]}`" in summary.todo[0]
+
+
+def test_a_later_step_does_not_hide_that_an_earlier_one_had_another_baseline(client, prompts):
+    book = notebook("lost-token", client, leaked=False)
+    book.run_until("run.check_lock_out")
+    book.run("baseline = 'old.snap'; run.check_lock_out(baseline); run.bring_back(baseline); run.check()")
+    assert "your change of `baseline`" in book.variables["run"].finish().todo[0]
 
 
 @pytest.mark.parametrize(

@@ -1,20 +1,19 @@
-"""A backup that may be a clone's gets a warning, which the prompt repeats. It stops nothing."""
+"""A backup that may be a clone's is not chosen from a directory."""
 
 from __future__ import annotations
 
-import json
 import shutil
-from unittest.mock import Mock
 
 import pytest
 
 import snapkit
 from snapkit.restore.newest_backup_of_cluster import doubt_about_servers, newest_first
+from snapkit.runbooks.verdict import StepFailedError
 from tests import cli
 from tests._internal.raftlog.disks import unpacked
 from tests.restore.accidents import RELEASES, live, night
 
-WARNING = "drill-old.snap is from other servers than"
+DOUBT = "drill-old.snap is from other servers than"
 VARIABLE = "variables/default/app/db"
 
 
@@ -44,30 +43,25 @@ def test_a_later_backup_is_questioned_while_its_index_is_lower(tmp_path):
     assert "m19.snap" in doubt_about_servers(backups[0], backups, frozenset)
 
 
-def test_recover_warns_again_at_the_prompt(folder, monkeypatch):
-    with live(RELEASES / "3.snap") as client:
-        assert WARNING in json.loads(cli.run("recover", folder, VARIABLE, "--dry-run", "--json").out)["Notes"][0]
-        assert WARNING not in cli.run("recover", folder / "drill-old.snap", VARIABLE, "--dry-run").err
-        monkeypatch.setattr("snapkit.cli.commands.recover.sys", Mock())
-        monkeypatch.setattr("snapkit.cli.commands.recover.prompt", lambda _: client.address)
-        ran = cli.run("recover", folder, VARIABLE)
-    assert (ran.status, ran.err.count(WARNING)) == (0, 2)
+@pytest.mark.essential
+def test_recover_asks_for_a_file(folder):
+    with live(RELEASES / "3.snap"):
+        ran = cli.run("recover", folder, VARIABLE, "--dry-run")
+        assert (ran.status, DOUBT in ran.err) == (2, True)
+        assert DOUBT not in cli.run("recover", folder / "drill-old.snap", VARIABLE, "--dry-run").err
 
 
-@pytest.mark.parametrize("runbook", ["RecoverObjects", "RestoreCluster"])
-def test_a_runbook_warns_again_at_the_prompt_and_goes_on(folder, runbook, monkeypatch):
+@pytest.mark.essential
+@pytest.mark.parametrize("runbook", [snapkit.RecoverObjects, snapkit.RestoreCluster])
+def test_a_runbook_stops_until_the_file_is_named(folder, runbook):
     with live(RELEASES / "3.snap") as client:
-        run = getattr(snapkit, runbook)(address=client.address, backup=folder, timeout=0)
+        run = runbook(address=client.address, backup=folder)
         run.connect()
-        ask = Mock(return_value=run.cluster_id)
-        monkeypatch.setattr("snapkit.runbooks.runbook.ask", ask)
-        verdict = run.choose_backup()
-        assert (verdict.status, WARNING in verdict.text) == ("warning", True)
-        if runbook == "RecoverObjects":
-            run.list_missing(VARIABLE)
-            run.plan(VARIABLE)
-            run.recover()
-        else:
+        with pytest.raises(StepFailedError, match=f"{DOUBT}.*Set `backup` to the file"):
+            run.choose_backup()
+        with pytest.raises(StepFailedError, match="has not passed"):
             run.plan()
-            run.restore()
-    assert WARNING in " ".join(ask.call_args.args[0].split())
+
+        named = runbook(address=client.address, backup=folder / "drill-old.snap")
+        named.connect()
+        assert named.choose_backup().status == "ok"

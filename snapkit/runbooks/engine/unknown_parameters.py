@@ -15,7 +15,7 @@ from snapkit.errors import SnapshotError
 from snapkit.runbooks.engine.real_or_practice import INJECTED, kernel_variables
 
 #: These ask to change nothing, unless they are false or empty.
-_DRY_RUNS = ("dry", "dryrun", "noop", "practice", "practise", "readonly", "whatif")
+_DRY_RUNS = ("dry", "dryrun", "noop", "readonly", "whatif")
 #: These do if they are true. With another value, they are labels, as in `-p plan DR-2027`.
 _TRIALS = ("check", "plan", "pretend", "preview", "rehearsal", "rehearse", "simulate", "simulation", "test")
 _CHECKS = ("diffonly", "listonly", "validateonly", "verifyonly")
