@@ -30,7 +30,30 @@ def test_peers_json_is_private_and_replaces_no_file(tmp_path):
     assert (path.read_text(), path.stat().st_mode & 0o777) == (text, 0o600)
 
 
-@pytest.mark.parametrize("servers", [{}, {"": "x:1"}, {"a": ""}, {"a": "x:1", "b": "x:1"}], ids=str)
+@pytest.mark.parametrize(
+    ("servers", "expected"),
+    [
+        ({"a": "[FD00:0::7]:4647"}, [{"id": "a", "address": "[fd00::7]:4647", "non_voter": False}]),
+        ({"10.0.0.5:4647": "10.0.0.5:4647", "[FD00::7]:4647": "[FD00::7]:4647"}, ["10.0.0.5:4647", "[fd00::7]:4647"]),
+    ],
+    ids=["protocol 3", "protocol 2"],
+)
+def test_peers_json_spells_addresses_as_raft_does(tmp_path, servers, expected):
+    assert json.loads(write_peers(tmp_path / "peers.json", servers)) == expected
+
+
+@pytest.mark.parametrize(
+    "servers",
+    [
+        {},
+        {"": "10.0.0.5:1"},
+        {"a": ""},
+        {"a": "[fd00::7]:1", "b": "[FD00::7]:1"},
+        {"a": "10.0.0.5:1", "b": "localhost:4647"},
+        {"localhost:4647": "localhost:4647"},
+    ],
+    ids=str,
+)
 def test_servers_that_can_elect_no_leader_get_no_peers_json(tmp_path, servers):
     with pytest.raises(SnapshotError):
         write_peers(tmp_path / "peers.json", servers)
