@@ -59,23 +59,24 @@ def test_the_servers_decide_even_if_the_accident_has_deleted_everything(tmp_path
 
 
 @pytest.mark.essential
-def test_an_unknown_cluster_gets_a_warning_that_names_the_clusters(mixed):
+def test_a_directory_of_several_unknown_clusters_is_refused_until_a_file_is_named(mixed, tmp_path):
     with snapkit.open(STAGING) as staging, snapkit.open(ACCIDENTS / "3.snap") as production:
         ids = [staging.meta.cluster_id[:8], production.meta.cluster_id[:8]]
-    with live(RELEASES / "3.snap"):
-        result, err = preview(mixed, "*/pay/*")
-    for text in (err, to_files(mixed, "*/pay/*"), *result["Notes"]):
-        assert all(cluster_id in text for cluster_id in ids)
-        assert not found(text), "the other backups are of another cluster than the chosen one"
-    assert "snapkit: warning:" in err
+    with live(RELEASES / "3.snap") as client:
+        for how in (["--dry-run"], ["--confirm", client.address], ["--to", tmp_path / "out"]):
+            ran = run("recover", mixed, "*/pay/*", *how)
+            assert (ran.status, [cluster_id in ran.err for cluster_id in ids]) == (2, [True, True])
+        assert (client.find("/v1/namespace/pay"), (tmp_path / "out").exists()) == (None, False)
+        assert run("recover", mixed / "3.snap", "namespaces/pay", "--confirm", client.address).status == 0
 
 
-def test_a_token_that_may_not_identify_the_cluster_gets_the_warning(mixed, monkeypatch):
+def test_a_token_that_may_not_identify_the_cluster_has_to_name_a_file(mixed, monkeypatch):
     with live(ACCIDENTS / "3.snap") as client:
         client.put("/v1/acl/policy/pay", {"Name": "pay", "Rules": 'namespace "pay" { policy = "write" }'})
         token = client.put("/v1/acl/token", {"Type": "client", "Policies": ["pay"]}).value
         monkeypatch.setenv("NOMAD_TOKEN", token["SecretID"])
-        assert "several clusters" in preview(mixed, "jobs/pay/bank", "--overwrite")[1]
+        ran = run("recover", mixed, "jobs/pay/bank", "--overwrite", "--confirm", client.address)
+    assert (ran.status, "several clusters" in ran.err, ran.out) == (2, True, "")
 
 
 @pytest.mark.parametrize("source", [ACCIDENTS, STAGING])

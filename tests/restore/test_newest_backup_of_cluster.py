@@ -50,12 +50,11 @@ def test_later_backups_of_a_clone_do_not_replace_those_of_the_live_servers(tmp_p
     assert backup.source == str(ours)
 
 
-@pytest.mark.parametrize(("cluster", "others"), [("2", 0), ("1", 1)], ids=["another cluster", "a clone or successor"])
-def test_a_file_that_may_be_of_another_cluster_gets_a_warning(tmp_path, cluster, others):
+@pytest.mark.essential
+@pytest.mark.parametrize("cluster", ["2", "1"], ids=["another cluster", "a clone or successor"])
+def test_a_file_that_may_be_of_another_cluster_is_in_doubt(tmp_path, cluster):
     files = [str(night(tmp_path, 2, WEB, "b", cluster)), str(night(tmp_path, 1, WEB))]
-    backups = ClusterBackups(files, None, None)
-    assert "wrong cluster" in backups.warning_about(files[0])
-    assert len(backups.others(files[0])) == others
+    assert "wrong cluster" in ClusterBackups(files, None, None).doubt_about(files[0])
 
 
 @pytest.mark.parametrize(

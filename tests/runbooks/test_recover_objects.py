@@ -199,6 +199,25 @@ def test_a_new_secret_keeps_the_summary_open_and_a_deleted_token_is_not_suggeste
     assert (summary.status, len(summary.todo)) == ("warning", 1)
 
 
+@pytest.mark.essential
+def test_a_second_run_of_the_step_keeps_its_writes_and_their_tasks(client):
+    token = "/".join(ON_CALL)
+    client.delete(f"/v1/acl/token/{ON_CALL[1]}")
+    run = chosen(client, FRIDAY)
+    run.list_missing(), run.plan([token])
+    first, second = run.recover(), run.recover()
+    assert (second.outcome, second.status, set(first.todo) <= set(second.todo)) == (first.outcome, "warning", True)
+    run.check(), run.wait_for_jobs()
+    summary = run.finish().text
+    assert (f"UTC: {token}." in summary, "already had" in summary) == (True, False)
+
+
+def test_a_practice_run_writes_something_or_stops():
+    assert "acl_policies/" in run_cells("recover-objects", objects=["acl_policies/*"]).verdicts["Recover"].outcome
+    with pytest.raises(StepFailedError, match="nothing to practice"):
+        run_cells("recover-objects", objects=["namespaces/*"])
+
+
 def test_a_missing_variable_of_a_recovered_job_is_an_open_task(client):
     run = chosen(client, path_of("outage/friday"))
     run.list_missing()

@@ -67,16 +67,6 @@ class OtherBackups:
             notes.append(self.gaps)
         return [*notes, advice] if notes else []
 
-    def refuse_namesake(self, chosen: Snapshot, objects: Sequence[tuple[str, ...]], namespace: str) -> None:
-        """Raise an error if a name without a namespace may mean an object that the target namespace has lost."""
-        for source in (key for selector in objects for key in meanings(chosen, selector)):
-            own = key_text((source[0], namespace, source[2]))
-            if file := next((file for file, names in self.further.items() if own in names), None):
-                message = f"In {chosen.meta.source}, {source[2]!r:.60} is only {key_text(source)}, but {file} has {own}"
-                advice = f"Nothing was written. To recover {own}, name it in full, without --namespace. "
-                advice += f"To copy {key_text(source)} into namespace {namespace}, name that in full"
-                raise SnapshotError(message, "", advice)
-
 
 class Repeats:
     """Of the backups that were opened to choose one, those that the search need not open again."""

@@ -17,7 +17,7 @@ from snapkit.snapshot import Snapshot
 if TYPE_CHECKING:
     from snapkit.emulator.server import ServedCluster
 
-_PATHS = {"jobs": "/v1/job/", "variables": "/v1/var/"}
+_PATHS = {"jobs": "/v1/job/", "variables": "/v1/var/", "acl_policies": "/v1/acl/policy/"}
 
 
 def sample() -> Path:
@@ -37,9 +37,9 @@ def objects_to_delete(snapshot: Snapshot, keystore: Path | None) -> list[tuple[s
 
 
 def delete(cluster: ServedCluster, objects: Iterable[tuple[str, ...]]) -> list[tuple[str, ...]]:
-    """Delete the jobs and variables among some objects, and return them."""
+    """Delete the jobs, variables and policies among some objects, and return them."""
     deleted = [each for each in objects if each[0] in _PATHS]
-    for table, namespace, name in deleted:
-        query = {"namespace": namespace, "purge": "true"}
+    for table, *namespace, name in deleted:
+        query = {"namespace": namespace[0], "purge": "true"} if namespace else {}
         cluster.answer("DELETE", _PATHS[table] + quote(name), query, cluster.token, b"")
     return deleted

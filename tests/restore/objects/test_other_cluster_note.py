@@ -125,12 +125,16 @@ def test_each_front_end_tells_another_cluster_from_its_own_and_a_rebuilt_one(rel
             assert [WARNING in text for text in shown] == [name == "staging"] * 2
 
         with mock.patch.object(Client, "snapshot", side_effect=AssertionError("a download")):
-            recovery = snapkit.recover(prod, "staging.snap", DB, overwrite=True)
+            with pytest.raises(snapkit.SnapshotError, match=WARNING):
+                snapkit.recover(prod, "staging.snap", DB, overwrite=True)
+            recovery = snapkit.recover(prod, "staging.snap", DB, overwrite=True, accept=["preflight.other-cluster"])
         assert (WARNING in recovery.warning, recovery._repr_html_().count(WARNING)) == (True, 1)
         assert prod.get("/v1/var/db").value["Items"] == {"value": "staging"}
 
         refresh = "recover", "staging.snap", "--changed", "variables", "--confirm", prod.address
         put(prod, "prod")
+        assert (run(*refresh).status, prod.get("/v1/var/db").value["Items"]) == (2, {"value": "prod"})
+        refresh += ("--accept", "preflight.other-cluster")
         ran = run(*refresh)
         assert (ran.status, WARNING in ran.out, ran.err) == (0, True, "")
         put(prod, "prod")

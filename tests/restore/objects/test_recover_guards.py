@@ -12,7 +12,6 @@ from snapkit.errors import TargetExistsError
 from snapkit.restore.objects.api_objects import ApiObject, api_objects
 from snapkit.restore.objects.live_objects import find_live
 from snapkit.restore.objects.object_files import ObjectFile, write_files
-from snapkit.restore.objects.sources import CopyWarning
 from snapkit.restore.objects.sticky_jobs import STICKY_FILE_NOTE
 from snapkit.restore.objects.target_region import Target
 from snapkit.restore.recover import RecoverError, changed_objects, matching
@@ -152,13 +151,6 @@ def test_no_write_is_sent_that_nomad_would_forward_to_another_region(client, tab
     target = Target(snapkit.Client(client.address, region="global"))
     target._is_federated, target._agent = True, from_api({"config": agent}, AgentSelf).config
     assert bool(target.blocking_reason(ApiObject(table, ("x",), ("x",), {}))) == is_blocked
-
-
-def test_a_write_from_a_salvaged_copy_is_preceded_by_a_warning(client, monkeypatch):
-    monkeypatch.setattr("snapkit.restore.objects.sources.describe_copy", lambda meta: "a salvaged copy")
-    with pytest.raises(CopyWarning):
-        snapkit.recover(client, THURSDAY, "jobs/payments/payments")
-    assert client.find("/v1/job/payments", namespace="payments") is None
 
 
 def test_a_secret_from_before_a_lock_out_gets_a_warning(client, monkeypatch):

@@ -9,6 +9,7 @@ import pytest
 import snapkit
 from snapkit.errors import AmbiguousError, NotInSnapshotError
 from snapkit.restore.objects.object_files import write_files
+from snapkit.restore.recover import changed_objects
 from snapkit.runbooks.verdict import StepFailedError
 from tests.cli import failed, run
 from tests.conftest import path_of
@@ -134,7 +135,17 @@ CASES = [
     (by_command, THU, [], {"changed": "variables"}, ["variables/prod/app/key", "variables/staging/app/db"]),
     (by_command, THU, [], {"changed": "variables", "namespace": "prod"}, []),
     (by_command, THU, ["jobs/staging/site"], {"changed": "acl_policies", "name": "cart"}, []),
-    (by_command, THU, ["jobs/staging/site"], {"changed": "acl_policies", "name": "site"}, ["jobs/staging/site"]),
+    (by_command, THU, ["jobs/staging/site"], {"changed": "acl_policies"}, []),
+    (by_command, THU, ["jobs/*/*"], {"changed": "acl_policies"}, ["jobs/prod/cart"]),
+    (by_command, THU, ["jobs/staging/*"], {"changed": "acl_policies", "overwrite": True}, ["jobs/staging/site"]),
+    (by_command, THU, ["variables/prod/*"], {"changed": "variables"}, []),
+    (by_command, THU, ["*/prod/*"], {"changed": "jobs"}, []),
+    (by_command, "backups/fri.snap", ["jobs/*/cart"], {"namespace": "prod"}, []),
+    (by_command, "backups/fri.snap", ["jobs/cart"], {"namespace": "prod"}, []),
+    (by_command, "backups/fri.snap", ["variables/app/key"], {"namespace": "prod"}, []),
+    (by_command, THU, ["jobs/staging/c*", "variables/prod/*"], {"namespace": "scratch"}, []),
+    (by_command, THU, ["jobs/staging/c*"], {"name": "web"}, []),
+    (by_command, THU, ["jobs/prod/*"], {"namespace": "prod"}, ["jobs/prod/cart"]),
     (by_command, THU, ["jobs/*/site"], {"namespace": "scratch"}, []),
     (by_command, THU, ["jobs/*/site"], {"namespace": "prod", "overwrite": True}, []),
     (by_command, THU, ["variables/*/app/*"], {"namespace": "staging"}, []),
@@ -143,7 +154,7 @@ CASES = [
      ["jobs/staging/site > jobs/prod/site"]),
     (by_command, "backups", ["jobs/cart"], {"namespace": "prod"}, []),
     (by_command, "backups", ["variables/app/key"], {"namespace": "prod", "overwrite": True}, []),
-    (by_command, "backups", ["jobs/cart"], {"namespace": "scratch"}, ["jobs/staging/cart > jobs/scratch/cart"]),
+    (by_command, "backups", ["jobs/staging/cart"], {"namespace": "scratch"}, ["jobs/staging/cart > jobs/scratch/cart"]),
     (by_command, "backups", ["jobs/prod/cart"], {}, ["jobs/prod/cart"]),
     (by_command, "backups", ["variables/app/db"], {"overwrite": True}, []),
     (by_command, "backups", ["variables/prod/old", "jobs/site"], {"overwrite": True}, []),
@@ -152,6 +163,7 @@ CASES = [
     (by_function, THU, ["jobs/staging/site"], {"name": "cart", "overwrite": True},
      ["jobs/staging/site > jobs/staging/cart"]),
     (by_function, THU, ["*/staging/*", "*/prod/*"], {"namespace": "scratch"}, []),
+    (by_function, "backups/fri.snap", ["*/*/cart"], {"namespace": "prod"}, []),
     (by_runbook, THU, ["*/prod/*"], {"overwrite": True}, ["jobs/prod/cart", "variables/prod/app/key"]),
     (by_runbook, THU, ["jobs/staging/site"], {}, []),
     (by_runbook, "backups", ["jobs/site"], {"overwrite": True}, []),
@@ -179,7 +191,7 @@ def test_the_three_laws(cluster, recover, source, objects, options, expected):
 @pytest.mark.essential
 def test_a_copy_of_a_policy_replaces_no_other_without_overwrite(cluster):
     cluster.client.put("/v1/acl/policy/admin", {"Name": "admin", "Rules": 'node { policy = "write" }'})
-    ran = run("recover", THU, "acl_policies/anonymous", "--changed", "namespaces", "--name", "admin", "--dry-run")
+    ran = run("recover", THU, "acl_policies/anonymous", "--name", "admin", "--dry-run")
     assert (ran.status, "a copy of anonymous" in ran.out) == (1, True)
 
 
@@ -196,14 +208,27 @@ def test_a_role_is_a_copy_only_under_another_name(cluster):
         assert (f"a copy of {role}" in note) == is_copy
 
 
-def test_two_sources_for_one_target_are_no_error_if_neither_would_be_written(cluster):
-    assert run("recover", THU, "variables/*/app/db", "--namespace", "prod", "--dry-run").status == 0
+@pytest.mark.essential
+def test_a_namespace_narrows_neither_changed_objects_nor_policies_nor_files(cluster, tmp_path):
+    with snapkit.open(THU) as backup:
+        changed = changed_objects(cluster.client, backup, ["variables"])
+        for objects in (changed, ["acl_policies/*"]):
+            with pytest.raises(snapkit.SnapshotError, match=r"not narrow|not a filter"):
+                snapkit.recover(cluster.client, backup, objects, namespace="scratch", overwrite=True)
+    assert "not a filter" in failed(run("recover", THU, "jobs/*/*", "--namespace", "prod", "--to", tmp_path / "out"))
+    assert not (tmp_path / "out").exists()
 
 
 @pytest.mark.essential
 def test_two_sources_for_one_file_write_nothing(week, tmp_path):
     with pytest.raises(snapkit.SnapshotError, match="prod/app/db and staging/app/db"):
-        write_files(week / THU, ["variables/*/app/db"], tmp_path, namespace="scratch", overwrite=True)
+        write_files(
+            week / THU,
+            ["variables/prod/app/db", "variables/staging/app/db"],
+            tmp_path,
+            namespace="scratch",
+            overwrite=True,
+        )
     assert not list(tmp_path.iterdir())
 
 
@@ -235,8 +260,8 @@ def test_a_namesake_that_only_earlier_backups_have_is_named(cluster):
 
 
 def test_the_advice_after_a_namespace_was_taken_for_a_filter_reverts_only_that_namespace(cluster):
-    preview = run("recover", THU, "--changed", "variables", "--namespace", "prod", "--dry-run")
-    advised = shlex.split(re.search(r"select only (\S+), with (\S+)\.", preview.out).expand(r"\1 \2"))
+    error = failed(run("recover", THU, "--changed", "variables", "--namespace", "prod", "--dry-run"))
+    advised = shlex.split(re.search(r"`(.*)`", error)[1].replace("NAMESPACE", "prod"))
     assert sources_in(run("recover", THU, *advised, "--dry-run").out).keys() == {"variables/prod/app/key"}
 
 

@@ -1,4 +1,4 @@
-"""`recover` warns before it writes a job that `triage` reports as a cryptominer or a reverse shell."""
+"""A job that `triage` reports as a cryptominer or a reverse shell is written only by name, and after a warning."""
 
 import json
 from pathlib import Path
@@ -31,8 +31,19 @@ def client(tmp_path, monkeypatch):
         yield client
 
 
-def test_the_command_warns_before_it_writes_and_still_writes(client, monkeypatch):
-    arguments = ("recover", BACKUP, "--changed", "jobs")
+@pytest.mark.essential
+@pytest.mark.parametrize("selection", [["--changed", "jobs"], ["jobs/*/*"]])
+def test_a_selection_of_many_jobs_writes_only_the_others(client, selection):
+    client.delete("/v1/job/web", namespace="shop", purge="true")
+    arguments = ("recover", BACKUP, *selection, "--accept", "preflight.lock-out")
+    assert run(*arguments, "--dry-run").status == 1
+    ran = run(*arguments, "--confirm", client.address)
+    assert (ran.status, WARNING in ran.err, f"select only {MINER}." in ran.err) == (2, True, True)
+    assert (client.find("/v1/job/metrics-agent"), bool(client.find("/v1/job/web", namespace="shop"))) == (None, True)
+
+
+def test_the_command_warns_before_it_writes_a_named_job(client, monkeypatch):
+    arguments = ("recover", BACKUP, MINER)
     ran = run(*arguments, "--dry-run")
     assert (ran.status, ran.err.count("MALICIOUS"), WARNING in ran.err) == (0, 1, True)
 
