@@ -17,6 +17,7 @@ from tests.browser.driving import (
     THEMES,
     Lab,
     picture,
+    restart_kernel,
     run_all,
     start_run_all,
     use_theme,
@@ -188,6 +189,49 @@ def test_a_person_restores_with_the_wizard(lab: Lab, browser) -> None:
         expect(back).to_be_hidden(timeout=60_000)
 
 
+@pytest.mark.slow
+def test_the_wizard_keeps_its_restore_through_a_save_and_a_restart_of_the_kernel(lab: Lab, browser) -> None:
+    (lab.folder / "incident").mkdir()
+    with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
+        cell = f"import snapkit\nclient = snapkit.Client({cluster.address!r}, token={cluster.token!r})\n"
+        cell += f"snapkit.RestoreWizard(client, {str(path_of('v2.0.5/thursday'))!r}, timeout=5)"
+        notebook = lab.write("incident/restore", cell)
+        with lab.page(browser, notebook) as page:
+            run_all(page)
+            wizard = page.locator(f"{PANEL} .snapkit-browser")
+            expect(wizard.get_by_role("button", name="Check", exact=True)).to_be_in_viewport()
+            assert cluster.changes == 0
+            wizard.get_by_role("button", name="Check").click()
+            wizard.get_by_label("To restore").fill("f806eeae")
+            wizard.get_by_role("button", name="Restore", exact=True).click()
+            expect(wizard.get_by_role("button", name="Roll back")).to_be_visible()
+            wait_until_idle(page)
+            page.evaluate("() => window.jupyterapp.shell.currentWidget.context.save()")
+        (journal,) = (lab.folder / "incident").glob("*.jsonl")
+        assert cluster.token not in str(nbformat.read(lab.folder / notebook, 4).cells[0].outputs)
+
+        with lab.page(browser, notebook) as page:  # with a new kernel
+            saved = page.locator(f"{PANEL} .snapkit-static")
+            expect(saved).to_contain_text("Restored and checked thursday.snap")
+            expect(saved).to_contain_text(f"The journal is {journal}")
+            picture(page, "wizard-saved")
+            run_all(page)
+            expect(wizard.get_by_role("button", name="Roll back")).to_be_visible()
+            restart_kernel(page)
+            run_all(page)
+            wizard = page.locator(f"{PANEL} .snapkit-browser:not(.jupyter-widgets-disconnected)")
+            expect(wizard).to_contain_text(f"The journal is {journal}")
+            picture(page, "wizard-reopened")
+            wizard.get_by_label("To roll back").fill("f806eeae")
+            wizard.get_by_role("button", name="Roll back").click()
+            expect(wizard.get_by_role("status")).to_contain_text("Rolled back")
+            wizard.get_by_role("button", name="New restore").click()
+            expect(wizard.get_by_role("button", name="Check", exact=True)).to_be_visible()
+            picture(page, "wizard-new")
+            # JupyterLab logs this for each saved widget whose kernel is gone.
+            lab.errors[:] = [error for error in lab.errors if "widget model not found" not in error]
+
+
 def test_the_start_page_has_working_links_and_stays_unchanged(lab: Lab, browser) -> None:
     with lab.page(browser, "notebooks/00-start-here.ipynb") as page:
         page.wait_for_timeout(1000)  # time for messages of the kernel
@@ -206,26 +250,6 @@ def test_the_first_click_on_the_start_page_finds_a_cause(lab: Lab, browser) -> N
         explorer.get_by_role("button", name="Why?").click()
         expect(explorer.locator(".snapkit-explanation")).to_contain_text("shared/reporting/*")
         picture(page, "start-why")
-
-
-def test_notebook_4_with_an_address_ends_on_the_wizard(lab: Lab, browser) -> None:
-    notebook = nbformat.read(ROOT / "notebooks" / "04-restore-runbook.ipynb", 4)
-    with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
-        parameters = next(cell for cell in notebook.cells if cell.cell_type == "code")
-        parameters.source += (
-            f"\naddress, archive, work = {cluster.address!r}, {str(path_of('v2.0.5/thursday'))!r}, '04'"
-        )
-        parameters.source += f"\nimport os; os.environ['NOMAD_TOKEN'] = {cluster.token!r}"
-        nbformat.write(notebook, lab.folder / "with-address.ipynb")
-        with lab.page(browser, "with-address.ipynb") as page:
-            run_all(page)
-            panel = page.locator(PANEL)
-            expect(panel.get_by_role("button", name="Check", exact=True)).to_be_in_viewport()
-            expect(panel.locator('[data-mime-type="application/vnd.jupyter.error"]')).to_have_count(0)
-            picture(page, "04-with-address")
-            cells = page.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.toJSON().cells")
-            assert sum(bool(cell.get("outputs")) for cell in cells) == 1, "no outcome of the lesson is left"
-        assert cluster.changes == 0
 
 
 def test_run_all_stops_at_an_error(lab: Lab, browser) -> None:

@@ -21,6 +21,7 @@ from snapkit.restore.journal import read
 from snapkit.restore.restore import Outcome
 
 from ..conftest import ORACLES, path_of
+from .wizard_screen import controls, status
 
 pytest.importorskip("ipywidgets")
 
@@ -38,22 +39,12 @@ def wizard(cluster: ServedCluster, folder: Path, src: Any = THURSDAY) -> Restore
     return RestoreWizard(client, src, folder / "restore.journal", timeout=5)
 
 
-def controls(steps: RestoreWizard) -> list[str]:
-    """Return the buttons and fields that are visible."""
-    names = ("token", "plan_button", "go_on_button", "restart_button", "confirm", "restore_button", "back_button")
-    return [name for name in names if getattr(steps, name).layout.display != "none"]
-
-
-def status(steps: RestoreWizard) -> str:
-    return steps.outcome.status if steps.outcome is not None else ""
-
-
 def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) -> None:
     steps = wizard(cluster, tmp_path)
     assert steps.stage == "new"
     assert "Restore thursday.snap (taken 2026-11-23, " in steps.head.value
     assert "ago, from 127.0.0.1)</b> into http://127.0.0.1" in steps.head.value, "the servers in meta.json"
-    assert f"The journal is {tmp_path}/restore.journal. The state from before the restore" in steps.head.value
+    assert f"This is a new restore: there is no journal {tmp_path}/restore.journal yet." in steps.head.value
     assert controls(steps) == ["plan_button"]
     steps.plan_button.click()
     assert steps.stage == "planned", steps.message.value
@@ -74,6 +65,7 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert steps.stage == "ended", steps.message.value
     assert steps.outcome is not None
     assert steps.outcome.status == "restored"
+    assert f"The journal is {tmp_path}/restore.journal. The state from before the restore" in steps.head.value
     assert Path(steps.outcome.safety).exists()
     outage = "The state is correct, but 3 jobs are not running. Jobs: 0 running, 3 not running, 0 unknown."
     assert f'color:{RED}">Restored and checked thursday.snap. {outage}' in steps.message.value
@@ -113,6 +105,17 @@ def test_an_outage_is_red(
     assert re.findall(r"color:([^\"]*)", steps.message.value) == colours
 
 
+def test_a_step_that_is_left_is_not_green(
+    cluster: ServedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    workloads = Workloads((), {("shop", "web"): "running"})
+    steps = wizard(cluster, tmp_path)
+    monkeypatch.setattr(RestoreWizard, "stage", "ended")
+    steps.outcome = Outcome("restored", "Restored.", None, None, "journal", "", "", workloads, ok=False)
+    steps._update()
+    assert GREEN not in steps.message.value
+
+
 def test_it_describes_what_it_is_doing(cluster: ServedCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit.jupyter.wizard.POLL", 0.01)
     steps = wizard(cluster, tmp_path)
@@ -143,7 +146,7 @@ def test_it_asks_for_a_token_if_the_backup_lacks_the_current_one(cluster: Served
     steps.token.value = bootstrap
     steps.plan_button.click()
     assert steps.stage == "planned", steps.message.value
-    assert bootstrap not in steps.to_html()
+    assert bootstrap not in steps.to_html() + steps.token.value
 
 
 def test_a_token_can_be_pasted_after_the_restore(cluster: ServedCluster, tmp_path: Path) -> None:
@@ -204,6 +207,7 @@ def test_after_a_restart_of_the_kernel_it_looks_at_the_cluster_again(cluster, tm
     first.restore_button.click()
     assert "Jobs: 0 running, 3 not running, 0 unknown." in wizard(cluster, tmp_path, backup).message.value
     backup.rename(tmp_path / "moved.snap")
+    assert status(wizard(cluster, tmp_path, tmp_path / "moved.snap")) == "restored"
     again = wizard(cluster, tmp_path, backup)
     assert "The restore has ended, but its result can" in again.message.value
     assert controls(again) == ["go_on_button", "confirm", "back_button"]

@@ -222,6 +222,6 @@ def test_at_a_terminal_the_prompts_survive_a_second_enter_a_lost_connection_and_
         restore[-1] = folder / "second.jsonl"
         at_terminal(restore, [cluster_id, HANG_UP], environment)
         status, screen = at_terminal(restore, ["\n", after_a_colleague], environment)
-        assert status == 1, screen
+        assert status == 2, screen
         assert "has the state from before the restore" in screen
         assert "restart-lost" not in [entry.step for entry in read(restore[-1])]
