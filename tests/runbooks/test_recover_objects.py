@@ -203,13 +203,14 @@ def test_a_new_secret_keeps_the_summary_open_and_a_deleted_token_is_not_suggeste
 def test_a_second_run_of_the_step_keeps_its_writes_and_their_tasks(client):
     token = "/".join(ON_CALL)
     client.delete(f"/v1/acl/token/{ON_CALL[1]}")
+    client.delete("/v1/job/web", namespace="shop", purge="true")
     run = chosen(client, FRIDAY)
-    run.list_missing(), run.plan([token])
+    run.list_missing(), run.plan([token, "jobs/shop/web"])
     first, second = run.recover(), run.recover()
-    assert (second.outcome, second.status, set(first.todo) <= set(second.todo)) == (first.outcome, "warning", True)
-    run.check(), run.wait_for_jobs()
+    assert (second.outcome, second.status, second.todo) == (first.outcome, "warning", first.todo)
+    run.check()
     summary = run.finish().text
-    assert (f"UTC: {token}." in summary, "already had" in summary) == (True, False)
+    assert (f"UTC: {token}, jobs/shop/web." in summary, "already had" in summary) == (True, False)
 
 
 def test_a_practice_run_writes_something_or_stops():

@@ -12,7 +12,6 @@ from snapkit._internal.schema.codec import unpack
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.log import Log
 from snapkit.archive import copies
-from snapkit.archive.copy_marks import is_redacted, marked
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, edited
 
@@ -51,8 +50,6 @@ def open_from_log(log: Log, objects: Sequence[tuple[str, ...]], index: int) -> S
     state = b"".join(edited(base, edits=edits))
     time = max((entry.time or 0 for entry in log._entries.values() if entry.index <= index), default=0)
     meta = {**archive.BARE_META, "ID": f"0-{index}-{time // MILLISECOND}", "Index": index}
-    if any(is_redacted(each.archive.meta) for each in log.snapshots):  # An object may be from one of these.
-        meta = marked(meta, "redacted")
     file = io.BytesIO()
     archive.write_to(file, meta, [state], len(state))
     return open_snapshot(file.getvalue())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection, Sequence
 
 from snapkit._internal.display.html import plain_line
@@ -14,7 +15,11 @@ from snapkit.client.served import is_served_snapshot
 from snapkit.errors import SnapshotError, suggest
 from snapkit.findings import COPY
 from snapkit.restore.messages import OTHER_CLUSTER
+from snapkit.restore.objects.api_objects import api_objects
 from snapkit.restore.objects.recovery_result import Origin, Risk, Step
+from snapkit.restore.objects.revived_access import note_lock_out
+from snapkit.restore.objects.selection import Changed
+from snapkit.restore.objects.suspicious_jobs import note_suspicions
 from snapkit.restore.planning.lock_out_warning import WOULD_UNDO
 from snapkit.snapshot import Snapshot
 
@@ -65,3 +70,17 @@ def withhold_if_harmful(step: Step, accept: Collection[str]) -> Step:
     else:
         return step
     return Step(step.obj, "blocked", step.live, step.live_index, step.fields, note=note, _is_withheld=True)
+
+
+def harmful_to_create(
+    client: Client, snapshot: Snapshot, deleted: Sequence[tuple[str, ...]], folder: str | os.PathLike[str]
+) -> list[tuple[str, ...]]:
+    """Return those of some deleted objects that a pattern would withhold."""
+    try:
+        objects = api_objects(snapshot, [Changed(key) for key in deleted if key[0] != "variables"])
+    except SnapshotError:  # There is none, or the only one can't be recovered.
+        return []
+    steps = [Step(obj, "create") for obj in objects if not obj.problem]
+    note_lock_out(client, snapshot, steps, folder)
+    note_suspicions(steps, snapshot.mask)
+    return [(step.obj.table, *step.obj.key) for step in steps if withhold_if_harmful(step, ())._is_withheld]

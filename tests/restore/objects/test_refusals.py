@@ -216,6 +216,12 @@ def test_a_rotated_secret_is_not_replaced_by_a_pattern(locked_out):
     assert snapkit.recover(locked_out, FRIDAY, advice.split()[2], overwrite=True).summary == "1 object: 1 written"
 
 
+def test_the_runbook_suggests_no_name_of_old_access(locked_out):
+    with pytest.raises(StepFailedError) as stop:
+        runbook_at_plan(locked_out, FRIDAY).plan()
+    assert stop.value.verdict.details[0].text == 'objects = ["jobs/shop/web"]'
+
+
 def test_the_runbook_lists_skipped_access_and_its_dependents_as_tasks(locked_out):
     role = locked_out.get("/v1/acl/role/name/on-call").value
     locked_out.delete(f"/v1/acl/token/{ON_CALL[1]}")
