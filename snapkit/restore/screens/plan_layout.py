@@ -66,12 +66,16 @@ class PlanScreen:
             lines += [*map(plain_line, paragraph), ""]
         return lines[:-1]
 
-    def warning_lines(self, width: int = 0) -> list[str]:
-        """Return only the warnings, for a restore that shows no plan. The decision stands for the table's marks."""
-        decision = self.decision if any(mark for mark, *_ in self.table.rows) else ""
-        lines = [*(line for line in self.preface if line.kind == "warning"), *self.losses, *self.warnings]
-        lines += [Line(text, "warning") for text in (decision, self.lock_out) if text]
-        return list(laid_out(lines, width))
+    def warning_texts(self) -> list[str]:
+        """Return each warning with its details, for a restore that shows no plan. The decision stands for the table."""
+        texts = [line.text for line in self.preface if line.kind == "warning"]
+        for text, kind in (*self.losses, *self.warnings):
+            if kind in ("warning", "text"):
+                texts.append(text)
+            else:
+                texts[-1] += f" `{text}`" if kind == "command" else f" {text}"
+        has_marked_job = any(mark for mark, *_ in self.table.rows)
+        return list(filter(None, [*texts, self.decision if has_marked_job else "", self.lock_out]))
 
     def fragment(self, file: Path | None = None) -> str:
         """Return the screen as HTML. Without its `file`, the script is shown too."""
