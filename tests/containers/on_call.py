@@ -78,6 +78,8 @@ class OnCall:
     def follow(self, outcome):
         """Do the numbered steps up to the first command of snapkit, and return its outcome, which has a new list."""
         self._knows_of_drains = False
+        if outcome.status != 1:  # Only this status says that the servers have the backup, and that work is left.
+            self.problems.append(f"this lists steps, but exits with {outcome.status}: {outcome.command}")
         for step in steps_in(outcome.text):
             if step.command.startswith("snapkit "):
                 return self._paste(step.command)

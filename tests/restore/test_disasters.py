@@ -34,8 +34,9 @@ def test_allow_changes_restores_while_something_writes(runs: Runs) -> None:
 def test_apply_remembers_the_keystore_of_the_plan(runs: Runs) -> None:
     backup = path_of("v1.8.4/monday")
     planned = Plan.from_json(plan(runs.client, backup, keystore=backup.parent / "keystore").to_json())
-    runs.apply(backup, plan=planned)
-    assert [entry.about["errors"] for entry in read(runs.journal) if "errors" in entry.about] == [[]]
+    runs.apply(backup, plan=planned, accept=["preflight.other-cluster"])
+    [[error]] = [entry.about["errors"] for entry in read(runs.journal) if "errors" in entry.about]
+    assert "preflight.other-cluster" in error
 
 
 def test_the_library_reads_the_token_for_afterwards_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,6 +1,7 @@
 """What the prompts take as an answer, and what a command finds of an interrupted one."""
 
 import os
+import select
 from unittest import mock
 
 import pytest
@@ -75,6 +76,18 @@ def test_only_an_id_can_be_typed_before_its_prompt(monkeypatch, early, answer):
         monkeypatch.setattr("sys.stdin", terminal)
         os.write(ours, early)
         assert ask_for_id("Type the ID") == answer
+
+
+@pytest.mark.essential
+def test_an_id_that_was_typed_early_accepts_no_error(monkeypatch):
+    ours, theirs = os.openpty()
+    monkeypatch.setattr(typer, "prompt", lambda *_, **__: os.write(ours, b"no\n") and input())
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True, raising=False)
+    with os.fdopen(ours), os.fdopen(theirs) as terminal:
+        monkeypatch.setattr("sys.stdin", terminal)
+        os.write(ours, b"f806eeae\n")
+        select.select([terminal], [], [])
+        assert ask_for_id("Type the ID", accepts_errors=True) == "no"
 
 
 def test_ctrl_c_declines_the_later_questions_too(monkeypatch):

@@ -1,6 +1,7 @@
 """A person restores onto a new server, from the screens alone. Each sticky job was updated after the backup."""
 
 import re
+import subprocess
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -9,7 +10,8 @@ import pytest
 import snapkit
 from tests.restore.sticky_site import RESUME, needs_clients, script, sticky_site
 from tests.restore.terminal import at_terminal
-from tests.support.agents import installed
+from tests.support.agents import installed, until
+from tests.support.recipes import recipe
 from tests.support.shells import pause
 
 pytestmark = [pytest.mark.nomad, needs_clients]
@@ -41,7 +43,7 @@ def confirmed(site, *options):
 
 def refusal(site):
     status, screen = confirmed(site)
-    assert (status, "nothing was sent" in screen, site.client.jobs()) == (1, True, []), screen
+    assert (status, "nothing was sent" in screen, site.client.jobs()) == (2, True, []), screen
     return screen
 
 
@@ -78,6 +80,38 @@ def test_the_upload_waits_for_a_save_that_has_reached_each_node(site):
     outcomes = follow(site, confirmed(site)[1])
     assert "Saved sticky disks that are in use again: 2 of 2." in outcomes, outcomes
     site.wait_for_rows(db="121", queue="121")
+
+
+@pytest.mark.repeats(after=1)
+@pytest.mark.parametrize("has_variable", [True, False])
+def test_the_script_of_the_manual_keeps_the_data(site, has_variable):
+    # This `systemctl` waits until the test has restarted the agent in whose directory it runs.
+    Path("bin/systemctl").write_text("#!/bin/sh\ntouch restart; while [ -e restart ]; do sleep 0.1; done\n")
+    Path("bin/systemctl").chmod(0o755)
+    Path("total-loss.sh").write_text(recipe("reference/restore", "outcome.json").replace("sleep 30", "sleep 5"))
+
+    def run_script(*options):
+        command = ["sh", "total-loss.sh", snapkit.plan_restore(site.client, "night.snap").confirmation, *options]
+        with Path("output").open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
+            until(lambda: restart_on_request(site) or process.poll() is not None, 600)
+        return process.returncode, Path("output").read_text()
+
+    accept = []
+    if has_variable:
+        site.client.put("/v1/var/test", {"Items": {"a": "b"}})
+        status, screen = run_script()
+        assert (status, site.client.jobs()) == (2, []), screen
+        accept = re.search(r"add `(--accept \S+)`", screen)[1].split()
+    status, screen = run_script(*accept)
+    assert status == 0, screen
+    site.wait_for_rows(db="121", queue="121")
+
+
+def restart_on_request(site):
+    for name, node in site.nodes.items():
+        if (request := node.data / "restart").exists():
+            site.restart_agent(name)
+            request.unlink()
 
 
 @pytest.mark.exhaustive

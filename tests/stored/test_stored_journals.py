@@ -1,6 +1,7 @@
 """The journals that releases stored open, and their restores resume and roll back."""
 
 import json
+import re
 import runpy
 import shutil
 from pathlib import Path
@@ -103,7 +104,9 @@ def test_the_command_continues_a_restore_without_an_upload(serve, release, work)
     before = journal.read_bytes()
     options = ["--json"] if release in ("0.5.0", "0.14.0") else []  # The others test the printed outcome.
     ran = run("restore", backup, "--resume", journal, "--timeout", "0", *options)
-    assert (ran.status, served.uploads, served.ineligible()) == (0, 0, []), ran
+    has_steps = bool(json.loads(ran.out)["NextSteps"]) if options else "What is left to do" in ran.out
+    assert (ran.status, served.uploads, served.ineligible()) == (1 if has_steps else 0, 0, []), ran
+    assert not re.search(r'^error: |"severity": "error"', ran.out, re.M), ran
     if options:
         assert json.loads(ran.out)["Status"] == "restored", ran
     else:
@@ -183,7 +186,7 @@ def test_a_journal_with_formats_2_and_3_rolls_back(serve):
     journal = "restores/mixed/restore.jsonl"
     assert {entry["schema"] for entry in entries_of(journal)} == {"snapkit.journal/2", "snapkit.journal/3"}
     served = serve("restores/mixed.snap", plan_in("restores/mixed"))
-    ran = restore("--rollback", journal, *served.options)
+    ran = restore("--rollback", journal, "--accept", "preflight.data-lost", *served.options)
     assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 1), ran
 
 

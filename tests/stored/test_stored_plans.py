@@ -101,7 +101,10 @@ def test_a_plan_that_loses_data_can_be_applied(serve):
 def test_a_plan_for_new_servers_can_be_applied(serve, release, plan, state):
     served = serve(state, json.loads(Path(plan).read_bytes()))
     options = ["--json"] if release == "0.11.0" else []  # The others test the printed outcome.
-    ran = run("restore", "night.snap", "--apply", plan, "--journal", "new.jsonl", *served.options, *options)
+    command = "restore", "night.snap", "--apply", plan, "--journal", "new.jsonl", *served.options, *options
+    refused = run(*command)
+    assert (refused.status, served.uploads, "No `save` has finished" in refused.err) == (2, 0, True), refused
+    ran = run(*command, "--accept", "preflight.data-lost")
     assert served.uploads == 1, ran
     if options:
         assert json.loads(ran.out)["Status"] == "restored", ran

@@ -183,8 +183,9 @@ def all_sticky(monkeypatch):
     monkeypatch.setattr(Alloc, "has_sticky_disk", property(lambda alloc: alloc.JobID == "web"))
 
 
+@pytest.mark.essential
 @pytest.mark.usefixtures("all_sticky")
-def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
+def test_a_restore_and_its_rollback_each_need_the_acceptance(friday, tmp_path):
     client = client_of(friday)
     options = {"journal": tmp_path / "j", "confirm": CONFIRM, "timeout": 0}
     plan = snapkit.plan_restore(client, THURSDAY)
@@ -200,7 +201,10 @@ def test_a_restore_needs_acceptance_and_a_rollback_only_warns(friday, tmp_path):
     assert screen.table.rows[0][:2] == ("!", "shop/web")
     assert "A sticky disk that the restore deleted comes back only if you had saved it." in screen.lines()
     assert f"backup={tmp_path}/j-before.snap " in file.read_text()
-    outcome = snapkit.rollback_restore(client, tmp_path / "j", confirm=CONFIRM, timeout=0)
+    with pytest.raises(PreflightError, match=DATA_LOST):
+        snapkit.rollback_restore(client, **options)
+    assert state_of(read(tmp_path / "j")) == "restored"
+    outcome = snapkit.resume_restore(client, rollback=True, accept=[DATA_LOST], **options)
     assert (outcome.status, outcome.state_ok) == ("rolled back", True)
     assert "check.data-lost" in set(outcome.to_frame()["Check"])
 
@@ -237,13 +241,12 @@ def test_only_the_parameter_accept_gives_up_a_disk_in_the_runbook(friday, tmp_pa
     monkeypatch.setattr("snapkit.restore.sticky_disks.undo_disks.with_saves", lambda _, jobs: jobs)
     undo = snapkit.UndoRestore(**options)
     undo.connect()
-    assert ("first checks" in repr(undo.plan())) == (not confirm)
-    if confirm:
-        undo.roll_back()
-    else:
-        with pytest.raises(snapkit.SnapshotError, match=f"--rollback {run.journal} --accept {DATA_LOST}"):
-            undo.roll_back()
-    assert state_of(read(run.journal)) == ("rolled back" if confirm else "restored")
+    with pytest.raises(snapkit.SnapshotError, match=f"add `{DATA_LOST}` to the parameter `accept`"):
+        undo.plan(), undo.roll_back()
+    assert state_of(read(run.journal)) == "restored"
+    undo = snapkit.UndoRestore(accept=[DATA_LOST], **options)
+    undo.connect(), undo.plan(), undo.roll_back()
+    assert state_of(read(run.journal)) == "rolled back"
 
 
 @pytest.mark.slow

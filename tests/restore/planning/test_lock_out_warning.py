@@ -1,4 +1,4 @@
-"""A restore, a rollback and a recovery warn if they bring back access from before a lock-out."""
+"""A restore, a rollback and a recovery say so if they bring back access from before a lock-out."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import snapkit
 from snapkit.analysis.access.lock_out_tokens import tokens_of
 from snapkit.jupyter.wizard import RestoreWizard
 from snapkit.restore.planning.lock_out_warning import HAS_UNDONE, WOULD_UNDO, is_locked_out_again, later_lock_out
-from snapkit.restore.restore import ConfirmationError
+from snapkit.restore.restore import ConfirmationError, PreflightError
 from tests.cli import run
 from tests.investigate.triage.builders import gone, restore, snapshots, token
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of, found
@@ -64,14 +64,14 @@ def test_a_later_backup_counts_only_if_it_has_the_old_tokens_again(tmp_path):
 
 
 @pytest.mark.slow
-def test_a_restore_warns_last_and_in_its_outcome_but_its_rollback_does_not(client):
+def test_an_accepted_restore_warns_in_its_outcome_but_its_rollback_does_not(client):
     assert not found(snapkit.preflight(client, THURSDAY), WOULD_UNDO)
     lock_out(client)
     planned = snapkit.plan_restore(client, THURSDAY)
     assert found(planned.report, WOULD_UNDO)
     assert planned.to_text().count(NAME + '".') == 1
     accept = [error.check for error in planned.errors()]
-    assert WOULD_UNDO not in accept
+    assert accept == [WOULD_UNDO]
     options = {"confirm": CONFIRM, "timeout": 0}
     outcome = snapkit.apply_restore(client, planned, THURSDAY, journal="j.jsonl", accept=accept, **options)
     assert [each.severity for each in outcome.report.finding_list if each.check == HAS_UNDONE] == ["warning"]
@@ -79,13 +79,16 @@ def test_a_restore_warns_last_and_in_its_outcome_but_its_rollback_does_not(clien
 
 
 @pytest.mark.slow
-def test_a_rollback_to_before_a_lock_out_warns(client):
+def test_a_rollback_to_before_a_lock_out_has_to_be_accepted(client):
     planned = snapkit.plan_restore(client, FRIDAY)
     snapkit.apply_restore(client, planned, FRIDAY, journal="j.jsonl", confirm=CONFIRM, timeout=0)
     lock_out(client)
     with pytest.raises(ConfirmationError, match="UNDOES A LOCK-OUT"):
         snapkit.rollback_restore(client, "j.jsonl", timeout=0)
-    assert found(snapkit.rollback_restore(client, "j.jsonl", confirm=CONFIRM, timeout=0).report, HAS_UNDONE)
+    options = {"rollback": True, "confirm": CONFIRM, "timeout": 0}
+    with pytest.raises(PreflightError, match=WOULD_UNDO):
+        snapkit.resume_restore(client, "j.jsonl", **options)
+    assert found(snapkit.resume_restore(client, "j.jsonl", accept=[WOULD_UNDO], **options).report, HAS_UNDONE)
 
 
 @pytest.mark.slow
@@ -94,7 +97,7 @@ def test_the_runbook_leaves_the_lock_out_as_an_open_task(client, tmp_path):
     book = snapkit.RestoreCluster(address=client.address, backup=FRIDAY, confirm=CONFIRM, work="work", timeout=0)
     book.connect()
     book.choose_backup()
-    assert "UNDOES A LOCK-OUT" in repr(book.plan())
+    assert "UNDOES A LOCK-OUT" in repr(book.plan([WOULD_UNDO]))
     assert "UNDOES A LOCK-OUT" in book._change()
     assert book.restore().status == "warning"
     assert "Lock out again" in repr(book.finish())
@@ -105,7 +108,8 @@ def test_the_runbook_that_undoes_a_restore_warns_in_its_plan_and_its_outcome(cli
     planned = snapkit.plan_restore(client, FRIDAY)
     snapkit.apply_restore(client, planned, FRIDAY, journal="j.jsonl", confirm=CONFIRM, timeout=0)
     lock_out(client)
-    book = snapkit.UndoRestore(address=client.address, journal="j.jsonl", confirm=CONFIRM, work="work", timeout=0)
+    options = {"journal": "j.jsonl", "confirm": CONFIRM, "accept": [WOULD_UNDO], "work": "work", "timeout": 0}
+    book = snapkit.UndoRestore(address=client.address, **options)
     book.connect()
     assert "UNDOES A LOCK-OUT" in repr(book.plan())
     assert "UNDOES A LOCK-OUT" in book._change

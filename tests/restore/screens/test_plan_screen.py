@@ -182,7 +182,11 @@ def test_jobs_with_the_same_consequences_share_a_row_and_no_kind_of_loss_is_fold
 
 
 #: These have their own words. The outcome reports `preflight.watchers`, as `check.index`.
-REWORDED = {"archive.mode": "chmod 600 /b/night.snap", "preflight.new-servers": "DON'T RESTART ANY AGENT"}
+REWORDED = {
+    "archive.mode": "chmod 600 /b/night.snap",
+    "preflight.new-servers": "DON'T RESTART ANY AGENT",
+    "preflight.lock-out": "Found preflight.lock-out here. Close the API",
+}
 
 
 @pytest.mark.parametrize("severity", ["warning", "error"])
@@ -333,7 +337,7 @@ def test_at_a_terminal_the_next_command_stands_alone_and_leads_to_the_prompt(bus
 
 @pytest.mark.parametrize("is_saved", [True, False])
 def test_a_prompt_names_the_disks_at_risk(is_saved, tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr(restore_plan, "ask_for_id", lambda question: question.split()[1])
+    monkeypatch.setattr(restore_plan, "ask_for_id", lambda question, **_: question.split()[1])
     monkeypatch.setattr(restore_plan, "with_saves", lambda _, jobs: jobs)
     client = snapkit.Client("http://127.0.0.1:1")
     for plan, has_disks in (released(DB), True), (released(job("api")), False):

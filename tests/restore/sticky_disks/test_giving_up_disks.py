@@ -1,12 +1,10 @@
 """No confirmation gives up a sticky disk, and the owner of a mere cache has a way through each front end."""
 
 import re
-import shlex
 
 import pytest
 
 import snapkit
-from snapkit.restore.dialog import NotebookDialog
 from snapkit.restore.journal import read, state_of
 from snapkit.restore.planning.job_effect_prediction import DATA_LOST
 from tests.cli import run
@@ -51,7 +49,7 @@ def wait_for_new_disk(site, release):
 def test_the_id_at_the_prompt_gives_up_no_disk(site, options):
     run("restore", "night.snap", "--plan", "-o", "plan.json")
     status, screen = confirmed(site, "restore", "night.snap", *options)
-    assert (status, release_of(site), site.rows("cache")) == (1, "2", "12"), screen
+    assert (status, release_of(site), site.rows("cache")) == (2, "2", "12"), screen
     assert re.search(r"nothing was sent: .* `bash \S+ save one`", screen), screen
 
 
@@ -61,7 +59,7 @@ def test_the_way_through_the_command(site):
     for command, before, after in (restore, "2", "1"), (undo, "1", "2"):
         rows = site.rows("cache")
         status, screen = confirmed(site, *command)
-        assert (status, claims(screen), release_of(site), site.rows("cache")) == (1, [PROMISE], before, rows), screen
+        assert (status, claims(screen), release_of(site), site.rows("cache")) == (2, [PROMISE], before, rows), screen
 
         way_out = re.search(r"add `(--accept \S+)`", screen)[1]
         _, screen = confirmed(site, *command, *way_out.split())
@@ -70,7 +68,7 @@ def test_the_way_through_the_command(site):
         wait_for_new_disk(site, after)
 
 
-def test_a_repeated_rollback_keeps_the_check_that_its_prompt_promised(site):
+def test_a_repeated_rollback_checks_the_disks_again(site):
     run("restore", "night.snap", "--plan", "-o", "plan.json")
     assert site.apply("--accept", DATA_LOST, "--restart-lost").status == 0
     wait_for_new_disk(site, "1")
@@ -81,9 +79,9 @@ def test_a_repeated_rollback_keeps_the_check_that_its_prompt_promised(site):
     with pytest.MonkeyPatch.context() as patched:
         patched.setattr("snapkit.restore.upload.before.confirm_rollback._save_current_state", interrupt)
         with pytest.raises(KeyboardInterrupt):
-            snapkit.rollback_restore(site.client, JOURNAL, confirm=site.confirmation, dialog=NotebookDialog())
+            snapkit.rollback_restore(site.client, JOURNAL, confirm=site.confirmation)
     repeated = run("restore", "--rollback", JOURNAL)  # without a terminal
-    assert (repeated.status, release_of(site), site.rows("cache")) == (1, "1", "1"), repeated
+    assert (repeated.status, release_of(site), site.rows("cache")) == (2, "1", "1"), repeated
     assert "nothing was sent" in repeated.err
 
 
@@ -91,7 +89,7 @@ def test_the_refusal_names_the_agent_that_has_to_confirm_a_save(site):
     site.plan_and_save()
     site.nodes["one"].stop(graceful=False)
     refused = site.apply()
-    assert (refused.status, "agent is stopped or cut off on one" in refused.err) == (1, True), refused
+    assert (refused.status, "agent is stopped or cut off on one" in refused.err) == (2, True), refused
     site.nodes["one"].start()  # so that it stops its tasks at the end
 
 
@@ -153,13 +151,14 @@ def test_the_way_through_the_runbooks(site, tmp_path):
     undo = snapkit.UndoRestore(**options)
     undo.connect()
     assert claims(repr(undo.plan())) == [PROMISE]
-    with pytest.raises(snapkit.SnapshotError, match=DATA_LOST) as refused:
+    with pytest.raises(snapkit.SnapshotError, match=f"add `{DATA_LOST}` to the parameter `accept`"):
         undo.roll_back()
     assert (release_of(site), site.rows("cache")) == ("1", "1")
-    way_out = re.search(r"`snapkit (restore --rollback .*?)`", str(refused.value))[1]
-    _, screen = confirmed(site, *shlex.split(way_out))
-    assert (claims(screen), state_of(read(restore.journal))) == ([DELETION], "rolled back"), screen
-    undo.plan(), undo.roll_back(), undo.wait_for_clients(), undo.restart_jobs()
+    undo = snapkit.UndoRestore(accept=[DATA_LOST], **options)
+    undo.connect()
+    assert claims(repr(undo.plan())) == [DELETION]
+    undo.roll_back(), undo.wait_for_clients(), undo.restart_jobs()
+    assert state_of(read(restore.journal)) == "rolled back"
     wait_for_new_disk(site, "2")
 
     rerun = snapkit.UndoRestore(**options)

@@ -204,7 +204,6 @@ def test_the_clients_show_which_disks_are_saved(recovery):
 )
 def test_an_unsaved_disk_stops_the_upload_unless_its_loss_was_accepted(saved, at_beginning, now, is_refused):
     session = saved.session
-    session.dialog.was_prompted = True
     session.run.accepted = [DATA_LOST]  # as after a confirmation at the prompt of version 0.10.0
     session.run.begun.accepted = at_beginning
     session.run.accepts = now
@@ -273,15 +272,13 @@ def test_a_list_opens_as_an_editor_saves_it_and_a_damaged_one_is_an_error(tmp_pa
 
 
 @pytest.mark.essential
-@pytest.mark.parametrize(("is_in_plan", "is_resumed"), [(True, False), (False, True)])
-def test_a_person_uploads_to_new_servers_only_after_a_finished_save(saved, is_in_plan, is_resumed):
+@pytest.mark.parametrize("is_in_plan", [True, False])
+def test_an_upload_to_new_servers_needs_a_finished_save(saved, is_in_plan):
     session = saved.session
     jobs = [msgspec.structs.replace(job, possible_disks=(StickyDisk("g", TARGET, "n0"),)) for job in with_disks()]
     session.run.plan.has_new_servers = True
     session.run.plan.jobs, jobs = (jobs, ()) if is_in_plan else ((), jobs)
-    session.dialog.was_prompted = not is_resumed
     live = session.states["before"]
-    saved.journal.write("begin", "done", prompted=is_resumed)
     assert [error.check for error in check_restore(session, jobs, live)] == [DATA_LOST]
     session.sticky_script.assign([DISK, OTHER])
     assert check_restore(session, jobs, live) == []
@@ -328,8 +325,8 @@ def restored_with(recovery, *disks, finished=True):
 
 
 @pytest.mark.essential
-@pytest.mark.parametrize("reason", ["prompt", "saved for the restore", "in the list", "none", "accepted"])
-def test_an_unsaved_disk_stops_a_rollback_at_a_prompt_or_if_it_was_saved_once(undo, reason):
+@pytest.mark.parametrize("reason", ["saved for the restore", "in the list", "none", "accepted"])
+def test_an_unsaved_disk_stops_a_rollback_unless_its_loss_is_accepted(undo, reason):
     session = undo.session
     session.run.begun.accepted = [DATA_LOST]  # That was about the disks of the restore.
     session.run.accepts = [DATA_LOST] if reason == "accepted" else ()
@@ -339,8 +336,8 @@ def test_an_unsaved_disk_stops_a_rollback_at_a_prompt_or_if_it_was_saved_once(un
     elif reason == "in the list":
         session.sticky_script.assign([DISK])
     with snapkit.open(state([alloc(current, DB)])) as live:
-        errors = check_rollback(session, live, is_prompted=reason in ("prompt", "accepted"))
-    assert [error.check for error in errors] == ([] if reason in ("none", "accepted") else [DATA_LOST])
+        errors = check_rollback(session, live)
+    assert [error.check for error in errors] == ([] if reason == "accepted" else [DATA_LOST])
 
 
 @pytest.mark.essential
@@ -349,14 +346,14 @@ def test_a_rollback_records_the_current_disk_and_gives_the_waived_one_to_nobody(
     undo.cluster.files[current]["/"] = [SAVED]
     undo.journal.write("saved-disks", "done", disks=[list(OLD)], waived=[TARGET])
     with snapkit.open(state([alloc(current, DB)])) as live:
-        assert check_rollback(undo.session, live, is_prompted=True) == []
+        assert check_rollback(undo.session, live) == []
     assert {disk.source: disk.target for disk in undo.session.disk_record.disks} == {current: TARGET, TARGET: ""}
 
 
 @pytest.mark.essential
 def test_a_rollback_of_an_unreadable_state_returns_the_saved_disks_unless_they_are_stale(undo):
     restored_with(undo, OLD, OTHER)
-    check_rollback(undo.session, None, is_prompted=True)
+    check_rollback(undo.session, None)
     assert undo.session.disk_record.disks == (OLD._replace(to_node="n0", target=TARGET),)
     undo.journal.end("rolled back", "")
     assert inherited_record(undo.journal.entries, undo.session.sent) == DiskRecord()

@@ -58,7 +58,7 @@ def test_a_reschedule_after_the_save_stops_the_upload_and_a_cancel_undoes_the_sa
         return f"{site.confirmation}\n"
 
     status, screen = at_terminal(["restore", "night.snap", "--journal", "restore.jsonl"], [save_and_reschedule], {})
-    assert (status, re.findall(r"nothing was sent: .* job default/(\w+)", screen)) == (1, ["db"]), screen
+    assert (status, re.findall(r"nothing was sent: .* job default/(\w+)", screen)) == (2, ["db"]), screen
     script("cancel", screen)
     assert list(site.nodes["one"].data.glob("alloc/*.keep")) == []
     assert (site.rows("db"), site.rows("other")) == ("122", "12")
@@ -78,7 +78,7 @@ def test_an_undo_takes_the_disk_that_runs_and_not_the_dead_one_beside_it(tmp_pat
             site.wait_for_rows(db="121")
 
         refused = run(*UNDO, "--confirm", site.confirmation)
-        assert (refused.status, site.rows("db")) == (1, "121"), refused
+        assert (refused.status, site.rows("db")) == (2, "121"), refused
         with across_a_rotation(site, release):
             script("save", refused.err)
             finish(run(*UNDO, "--confirm", site.confirmation))
@@ -225,7 +225,7 @@ def test_a_restore_that_version_0_9_0_has_planned_is_finished_with_its_tar_file(
     until(lambda: {stub["ClientStatus"] for stub in site.client.get("/v1/job/db/allocations").value} == {"complete"})
 
     status, screen = at_terminal(["restore", "night.snap", "--apply", "plan.json"], [f"{site.confirmation}\n"], {})
-    assert (status, "nothing was sent" in screen, "tar commands" in screen) == (1, True, True), screen
+    assert (status, "nothing was sent" in screen, "tar commands" in screen) == (2, True, True), screen
     unpack, _ = json.loads(site.apply("--accept", "preflight.data-lost", "--json").out)["NextSteps"]
     pause()
     paste(unpack["Command"], check=True)

@@ -8,7 +8,6 @@ import snapkit
 from snapkit.client.cluster_errors import ClusterError, PermissionDeniedError, response_error
 from snapkit.errors import SnapshotError
 from snapkit.findings import Finding
-from snapkit.restore.dialog import NotebookDialog
 from snapkit.restore.restore import ConfirmationError, PreflightError, RestoreError, SafetySaveError
 from snapkit.restore.upload.before import confirm_rollback
 from tests.restore.restoring import failing
@@ -111,19 +110,19 @@ def test_a_rejected_rollback_is_not_carried_out_later(small):
     assert_not_carried_out_later(small)
 
 
-def test_an_unsaved_disk_stops_the_rollback_of_a_person(small, monkeypatch):
-    monkeypatch.setattr(confirm_rollback, "check_rollback", lambda *_, is_prompted: [UNSAVED] * is_prompted)
+def test_an_unsaved_disk_stops_a_rollback(small, monkeypatch):
+    monkeypatch.setattr(confirm_rollback, "check_rollback", lambda *_: [UNSAVED])
     small.apply()
     with pytest.raises(PreflightError):
-        small.roll_back(dialog=NotebookDialog())
+        small.roll_back()
     assert_not_carried_out_later(small)
 
 
-def test_a_resume_keeps_the_check_of_the_disks_that_a_prompt_has_promised(small, monkeypatch):
+def test_a_resumed_rollback_checks_the_disks_again(small, monkeypatch):
     small.apply()
     with pytest.raises(KeyboardInterrupt):
-        small.roll_back(client=failing(small, KeyboardInterrupt(), False), dialog=NotebookDialog())
-    monkeypatch.setattr(confirm_rollback, "check_rollback", lambda *_, is_prompted: [UNSAVED] * is_prompted)
+        small.roll_back(client=failing(small, KeyboardInterrupt(), False))
+    monkeypatch.setattr(confirm_rollback, "check_rollback", lambda *_: [UNSAVED])
     with pytest.raises(PreflightError):
         small.resume()
     assert small.policies == {"backup"}
