@@ -68,6 +68,8 @@ def test_the_timeline_keeps_the_servers_of_a_peers_json_whose_confirmation_was_n
     run.find_survivors(), run.save_state(), run.write_peers()
     monkeypatch.setattr(run, "_leader", lambda: "rpc0")
     run.find_survivors(), run.save_state(), run.write_peers()
-    timeline = run.finish().details[-1]
+    summary = run.finish()
+    assert ("Earlier in this run: Wrote" in summary.text, "repaired nothing" in repr(summary)) == (True, False)
+    timeline = summary.details[-1]
     assert timeline.always_open
-    assert "keeps s0, and removes s1 (rpc1), s2 (rpc2)" in str(timeline.rows)
+    assert "keeps s0, and removes s1 (192.0.2.1:4647), s2 (192.0.2.2:4647)" in str(timeline.rows)
