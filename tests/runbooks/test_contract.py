@@ -19,6 +19,7 @@ from snapkit.emulator.server import ServedCluster
 from snapkit.restore.journal import read
 from snapkit.restore.newest_backup_of_cluster import filter_by_cluster, newest_first
 from snapkit.restore.planning.confirmation import confirms
+from snapkit.runbooks.steps.restore.restore_runbook import RestoreRunbook
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
 from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
@@ -53,7 +54,7 @@ def planned_restore(cluster: ServedCluster, **parameters: object) -> snapkit.Res
 def test_a_runbook_is_one_class_in_the_order_of_its_notebook(path: Path) -> None:
     code = "\n".join(cell.source for cell in nbformat.read(path, 4).cells if cell.cell_type == "code")
     runbook = getattr(snapkit, path.stem.title().replace("-", ""))
-    assert runbook.__bases__ == (snapkit.Runbook,)
+    assert runbook.__bases__ in ((snapkit.Runbook,), (RestoreRunbook,))
     called = re.findall(r"^run\.(\w+)\(", code, re.MULTILINE)
     own_steps = [name for name in called if name not in vars(snapkit.Runbook)]
     assert [name for name in vars(runbook) if name in own_steps] == own_steps

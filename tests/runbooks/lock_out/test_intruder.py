@@ -143,7 +143,8 @@ def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypat
         until(lambda: not rows_of(run.check_lock_out(baseline, accepted), "Jobs with old allocations"))
         until(lambda: len(run.check_lock_out(baseline, accepted).todo) == 1)
         ((down, _),) = rows_of(run.verdicts["Check the lock-out"], "Jobs that are down")
-        assert (down, run.finish().status) == ("jobs/default/orphan@down", "warning")
+        assert down == "jobs/default/orphan@down"
+        assert run.verdicts["Check the lock-out"].todo[0] in run.finish().todo
         assert run.check_lock_out(baseline, [*accepted, down]).status == "ok"
         type_in(setup, "nomad job stop -detach orphan")
 
