@@ -102,7 +102,7 @@ def _describe_losses(jobs: Sequence[JobEffect], effects: Sequence[Effect]) -> It
 
 
 def about_undo(plan: PlanContent, *, skip_safety_save: bool) -> str:
-    """Say whether the restore can be undone. It has an undo in the same cases as `Outcome.can_roll_back`."""
+    """Say whether the restore can be undone. It promises an undo only if `Outcome.can_roll_back` will be true."""
     if skip_safety_save:
         return "Without a safety snapshot, the restore CAN'T be undone."
     if plan.has_new_servers:

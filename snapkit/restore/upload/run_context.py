@@ -133,6 +133,8 @@ class RestoreRun:
         if status == "restored" and upload is not None and upload.event == "failed":
             server_error = str(upload.details["words"])
         is_saved = bool(self.safety) and path_exists(self.safety)
+        # The state of new servers has no jobs, so a rollback to it is refused while clients run any.
+        had_jobs = any(effect.table == "jobs" and effect.happens != "comes back" for effect in self.plan.effects)
         return Outcome(
             status,
             end.details["message"],
@@ -145,7 +147,6 @@ class RestoreRun:
             ok=ok,
             state_ok=end.details.get("state_ok", ok),
             server_error=server_error,
-            # The state of new servers has no jobs, so a rollback to it is refused while clients run any.
-            can_roll_back=status == "restored" and is_saved and not self.plan.has_new_servers,
+            can_roll_back=status == "restored" and is_saved and (had_jobs or not self.plan.has_new_servers),
             _plaintext_warning=plaintext_left(self.journal.entries, self.options.identity),
         )

@@ -103,7 +103,7 @@ def test_python_has_to_accept_the_error(small, check):
     with pytest.raises(PreflightError, match=re.escape(f'pass accept=["{check}"]')):
         small.apply(accept=others, dialog=NotebookDialog())
     assert small.policies == {"live"}
-    small.apply(accept=check)
+    assert small.apply(accept=check).can_roll_back
     assert small.policies == {"backup"}
 
 
