@@ -24,7 +24,6 @@ class LastReports:
     ended: Mapping[str, int] = field(default_factory=dict)  # by ID: when the end was reported, in Unix nanoseconds
     gone: Collection[str] = ()  # the IDs of the nodes that were down, or that the servers no longer listed
     stopping: Collection[str] = ()  # the IDs of the allocations that the servers had stopped, and that still ran
-    removed: Collection[str] = ()  # the IDs of the restored allocations that their clients had already dropped
 
 
 def last_reports(work: ClientWork | None, replaced: Snapshot | None, restored: Snapshot) -> LastReports:
@@ -32,28 +31,19 @@ def last_reports(work: ClientWork | None, replaced: Snapshot | None, restored: S
     running: set[str] = set()
     for allocations in (work or {}).values():
         running.update(allocations)
-    if replaced is None:
-        return LastReports(running)
     ended = {}
     stopping = set()
-    newest: dict[str, int] = {}  # by node: the CreateIndex of the newest allocation that its client has reported
-    for alloc in read(replaced, "allocs", Alloc):
+    for alloc in read(replaced, "allocs", Alloc) if replaced is not None else ():
         if alloc.has_exited:
             ended[alloc.ID] = alloc.ModifyTime
-        if alloc.is_stopping:
+        elif alloc.is_stopping:
             stopping.add(alloc.ID)
-        if alloc.has_exited or alloc.ClientStatus == "running":
-            newest[alloc.NodeID] = max(alloc.CreateIndex, newest.get(alloc.NodeID, 0))
-    # A client drops each allocation that its list lacks. A report of a newer one shows that it has read such a list.
-    listed = replaced.records("allocs")
-    unlisted = (alloc for alloc in read(restored, "allocs", Alloc) if (alloc.ID,) not in listed)
-    removed = {alloc.ID for alloc in unlisted if alloc.CreateIndex < newest.get(alloc.NodeID, 0)}
     gone: set[str] = set()
-    if replaced.meta.cluster_id == restored.meta.cluster_id:  # New servers know no node.
+    if replaced is not None and replaced.meta.cluster_id == restored.meta.cluster_id:  # New servers know no node.
         present = {node.ID for node in read(replaced, "nodes", Node) if not node.is_terminal}
         if present:  # Otherwise the servers were cut off.
             gone = {node.ID for node in read(restored, "nodes", Node)} - present
-    return LastReports(running, ended, gone, stopping, removed)
+    return LastReports(running, ended, gone, stopping)
 
 
 def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:

@@ -182,7 +182,7 @@ def test_a_job_that_was_stopped_just_before_the_restore_is_not_running(folder):
         lab.assert_turns("old", "new", "new")
 
 
-def test_an_allocation_that_returns_is_lost_before_its_client_reports_it(folder):
+def test_an_allocation_that_returns_is_not_running_before_its_client_reports_it(folder):
     def delay_the_report(alloc):
         """A client reports an allocation only after the previous one has ended."""
         alloc[b"PreviousAllocation"] = alloc[b"ID"]
@@ -194,7 +194,7 @@ def test_an_allocation_that_returns_is_lost_before_its_client_reports_it(folder)
         lab.restore(timeout=0)
         lab.backup, lab.journal = folder / "newer.snap", folder / "second.jsonl"
         outcome = lab.restore(timeout=1)
-        assert (outcome.ok, outcome.workloads.jobs) == (False, {("default", "slow"): "lost"})
+        assert (outcome.ok, outcome.workloads.not_running) == (False, [("default", "slow")])
 
 
 @pytest.mark.exhaustive
