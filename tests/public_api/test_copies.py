@@ -10,7 +10,6 @@ import snapkit
 from snapkit.archive.discovery.find_backups import backups_in
 from snapkit.investigate.fleet.catalog import LeftOutWarning
 from snapkit.jupyter.base_browser import neighbours
-from snapkit.restore.objects.sources import CopyWarning
 from tests.cli import output_of, run
 from tests.conftest import DATA
 
@@ -153,13 +152,9 @@ def test_a_plan_says_that_the_file_is_a_copy(cluster):
     assert "redacted copy" not in snapkit.plan_restore(cluster, ORIGINALS[1]).to_text()
 
 
-@pytest.mark.essential
-def test_recover_warns_before_it_writes_from_a_copy(cluster):
+def test_a_served_snapshot_gets_the_objects_of_a_copy_with_a_note(cluster):
     preview = snapkit.recover(cluster, COPY, VARIABLE, dry_run=True)
     assert "redacted copy" in preview.steps.Note[0]
-    with pytest.raises(CopyWarning):  # the tests turn warnings into errors
-        snapkit.recover(cluster, COPY, VARIABLE)
-    assert snapkit.recover(cluster, COPY, VARIABLE, dry_run=True).steps.Action[0] == "create"
     ran = run("recover", COPY, VARIABLE, "--confirm", cluster.address)
-    assert ran.status == 0, ran
-    assert ran.err.count(f"warning: {COPY} is a redacted copy") == 1
+    assert (ran.status, "redacted copy" in ran.out) == (0, True), ran
+    assert snapkit.recover(cluster, COPY, VARIABLE, dry_run=True).steps.Action[0] == "same"

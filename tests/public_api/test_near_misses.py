@@ -171,8 +171,8 @@ WRITES = [
     (recover, "variables/deleted --namespace ''", {"path": "deleted", "namespace": ""}, "new old -"),
     (
         recover,
-        "variables/changed --name '' --namespace shop",
-        {"path": "changed", "name": "", "namespace": "shop"},
+        "variables/default/changed --name '' --namespace shop",
+        {"path": "default/changed", "name": "", "namespace": "shop"},
         "new - old",
     ),
     (restore, "--timeout 0", {"timeout": "0"}, "restored"),

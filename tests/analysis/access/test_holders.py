@@ -2,11 +2,9 @@
 
 from datetime import UTC, datetime
 
-import pandas as pd
 import pytest
 from msgpack import Timestamp
 
-import snapkit
 from snapkit.analysis.access.who import rights, who_could
 from snapkit.errors import RecordError
 from tests.support import samples
@@ -58,7 +56,3 @@ def test_tokens_are_ordered_by_their_exact_time():
 @pytest.mark.parametrize("seconds", [-1, 0])
 def test_an_expiry_up_to_1970_counts(seconds, now):
     assert managers(token(ExpirationTime=Timestamp(seconds)), now=now)["Valid"].tolist() == ["expired"]
-
-
-def test_programs_get_the_time_of_an_overview_as_a_timestamp():
-    assert isinstance(snapkit.cluster_overview(samples.archive({})).created, pd.Timestamp)

@@ -194,7 +194,7 @@ class Disk:
     def check_and_prune(self, keep, now):
         if not self.has_store:
             self.catalog = snapkit.Catalog(self.root)
-        result = checking.check(self.catalog, keep=keep, prune=True, max_age=MAX_AGE, now=now)
+        result = checking.check_backups(self.catalog, keep=keep, prune=True, max_age=MAX_AGE, now=now)
         assert not result.errors
         problems = []
         for cluster in result.clusters:

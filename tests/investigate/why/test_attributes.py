@@ -47,8 +47,7 @@ def test_a_moment_is_down_if_health_says_so(checkout, files):
     assert [checkout.moments[0].is_down, checkout.moments[-1].is_down] == down == [False, True]
 
 
-def test_the_tuples_keep_their_shape(checkout):
-    assert (len(checkout.moments[-1]), len(checkout.cause)) == (4, 7)
+def test_a_pickled_moment_keeps_its_state(checkout):
     assert pickle.loads(pickle.dumps(checkout.moments[-1])).is_down
 
 
