@@ -723,6 +723,7 @@ def test_a_real_server_and_its_command_still_give_the_recorded_results(tmp_path:
             client, _ = restored(server.address, path)
             keystore = DATA / archive.partition("/")[0] / "keystore"
             options: Any = {"keystore": keystore if keystore.is_dir() else None, "overwrite": True}
+            options["accept"] = ["preflight.other-cluster"]
             done = recover(client, path_of(archive), every_object(path_of(archive)), **options)
             assert len(done.steps) == count
         client, root = restored(server.address, path)
