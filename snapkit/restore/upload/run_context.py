@@ -105,21 +105,12 @@ class RestoreRun:
         age = datetime.now(UTC) - datetime.fromisoformat(upload.time)
         return min(max(self.timeout - age.total_seconds(), 0), self.timeout)
 
-    def end(
-        self,
-        status: Status,
-        message: str,
-        checked: CheckResult | None = None,
-        *,
-        has_steps: bool = False,
-        **details: object,
-    ) -> Outcome:
+    def end(self, status: Status, message: str, checked: CheckResult | None = None, **details: object) -> Outcome:
         """Record the result in the journal, and return it. `checked`: None if nothing was sent or changed."""
         if checked is None:
             self.journal.end(status, message)
             return self.outcome()
-        ok = checked.report.ok and not has_steps
-        self.journal.end(status, message, ok=ok, state_ok=checked.report.state_ok, **details)
+        self.journal.end(status, message, ok=checked.report.ok, state_ok=checked.report.state_ok, **details)
         return replace(self.outcome(), report=checked.report, drift=checked.drift, workloads=checked.workloads)
 
     def outcome(self) -> Outcome:
@@ -144,7 +135,7 @@ class RestoreRun:
             head=self.journal.head,
             safety=self.safety,
             confirmation=self.plan.confirmation,
-            ok=ok,
+            ok=ok and not end.details.get("has_steps"),
             state_ok=end.details.get("state_ok", ok),
             server_error=server_error,
             can_roll_back=status == "restored" and is_saved and (had_jobs or not self.plan.has_new_servers),
