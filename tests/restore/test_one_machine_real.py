@@ -107,7 +107,7 @@ def enable_the_client_too_late(site):
     restart(site, client=True)
     site.wait_for_rows(db="1", queue="1")
     resume = ("restore", "--resume", "late/restore.jsonl")
-    for options, status in ((), 0), (["--restart-lost"], 1), (["--restart-lost"], 0):
+    for options, status in ((), 1), (["--restart-lost"], 1), (["--restart-lost"], 0):
         result = run(*resume, *options)
         directories = re.findall(r"\$DATA_DIR/(alloc/[\w-]+)", result.out)
         disks = sorted(rows_in(site.server.data / directory) for directory in directories)

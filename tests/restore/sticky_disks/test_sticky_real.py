@@ -224,9 +224,11 @@ def test_a_restore_that_version_0_9_0_has_planned_is_finished_with_its_tar_file(
     # The client sends its reports in batches. One that arrives after the restore would end the backup's allocation.
     until(lambda: {stub["ClientStatus"] for stub in site.client.get("/v1/job/db/allocations").value} == {"complete"})
 
-    status, screen = at_terminal(["restore", "night.snap", "--apply", "plan.json"], [f"{site.confirmation}\n"], {})
+    command = ["restore", "night.snap", "--apply", "plan.json", "--allow-changes"]  # The job was stopped since.
+    status, screen = at_terminal(command, [f"{site.confirmation}\n"], {})
     assert (status, "nothing was sent" in screen, "tar commands" in screen) == (2, True, True), screen
-    unpack, _ = json.loads(site.apply("--accept", "preflight.data-lost", "--json").out)["NextSteps"]
+    outcome = site.apply("--accept", "preflight.data-lost", "--allow-changes", "--json")
+    unpack, _ = json.loads(outcome.out)["NextSteps"]
     pause()
     paste(unpack["Command"], check=True)
     pause()
