@@ -198,7 +198,8 @@ def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path:
         assert list(eligibility().values()).count("ineligible") == 2, "all but the node of the first dead allocation"
 
         done = papermill("restore-cluster", tmp_path, cluster.environment, **given)
-        assert done.status == 0, done.text
+        _, tasks = done.text.rsplit("Still to do:\n", 1)
+        assert (done.status, tasks.startswith("  - job default/patch: ")) == (1, True), done.text
         assert eligibility() == before
         assert "raise-index" not in steps(cluster)
         until(lambda: [each.version for each in cluster.processes() if each.job == "web"] == ["v2", "v2"])

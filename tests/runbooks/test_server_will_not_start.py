@@ -20,6 +20,7 @@ from tests.support.agents import agent, installed, until
 from tests.support.ports import closed_address
 from tests.support.shells import paste
 
+NO_CLIENTS = "  - These jobs do not run, or not yet"  # the task that is left to a server without clients
 NAME = "server-will-not-start"
 
 
@@ -175,7 +176,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         paste(re.search(r"(?ms)^ +ls .*?chown [^\n]*", first.text)[0], check=True)
         server.start()
         second = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
-        assert second.status == 0, second.text
+        assert (second.status, NO_CLIENTS in second.text) == (1, True), second.text
         assert f"The cluster has a leader and {jobs} jobs. It has the rescued state." in second.text
         assert "is a voter" in second.text
         client = Client(server.address, token=token)
@@ -183,7 +184,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
         assert client.get("/v1/var/app/db").value["Items"] == {"password": variable}
         parameters |= {"data_dir": damaged_disk(release, damage, tmp_path / "copy"), "confirm": cluster_id(disk)}
         on_a_copy = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
-        assert on_a_copy.status == 0, on_a_copy.text
+        assert (on_a_copy.status, NO_CLIENTS in on_a_copy.text) == (1, True), on_a_copy.text
         assert "No directory was written, because this server is running again." in on_a_copy.text
     assert token not in first.file + second.file
     assert files_of(disk / "server.damaged" / "raft") == before

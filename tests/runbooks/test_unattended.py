@@ -10,6 +10,7 @@ import pytest
 
 import snapkit
 from snapkit.restore import procedure
+from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_watch_result import OperatorStep
 from snapkit.restore.messages import CHECKS
 from snapkit.runbooks.verdict import StepFailedError
@@ -106,6 +107,15 @@ def test_a_restore_fails_for_missing_data_but_not_for_a_reminder(restore, check,
     assert passes(run) == is_passed
     if is_passed:
         assert any("Look at db." in task for task in run.finish().todo)
+
+
+@pytest.mark.parametrize("has_new_servers", [False, True])
+def test_an_ineligible_client_is_a_task_only_on_new_servers(restore, has_new_servers, monkeypatch):
+    probes = [Probed("spare", "id", "not probed", reason="it is ineligible", responds=True)]
+    monkeypatch.setattr("snapkit.restore.clients.client_probe.probe_clients", lambda *_: probes)
+    monkeypatch.setattr("snapkit.restore.planning.plan.are_new_servers", lambda *_: has_new_servers)
+    verdict = restore().wait_for_clients()
+    assert (verdict.status, bool(verdict.todo)) == ("warning", has_new_servers)
 
 
 def test_a_restore_fails_while_saved_data_has_to_be_put_back(restore, monkeypatch):
