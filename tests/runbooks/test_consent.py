@@ -103,9 +103,9 @@ def test_a_prompt_does_not_cover_a_lock_out_after_the_plan(cluster, prompts, mon
 
 
 def test_a_misspelled_check_is_refused(cluster):
-    with pytest.raises(StepFailedError, match="Did you mean preflight.lock-out"):
+    with pytest.raises(StepFailedError, match=f"Did you mean {LOCK_OUT}"):
         connected(snapkit.RestoreCluster, cluster, backup=THURSDAY).plan("preflight.lockout")
-    with pytest.raises(snapkit.SnapshotError, match="Did you mean preflight.lock-out"):
+    with pytest.raises(snapkit.SnapshotError, match=f"Did you mean {LOCK_OUT}"):
         snapkit.UndoRestore(address=cluster.address, accept="preflight.lockout")
 
 
@@ -168,7 +168,7 @@ def test_only_the_parameter_gives_up_sticky_disks(confirm, operator, monkeypatch
         monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
         for runbook, step in ((snapkit.RestoreCluster, "restore"), (snapkit.UndoRestore, "roll_back")):
             last_upload = cluster.server.restored
-            with pytest.raises(StepFailedError, match="add `preflight.data-lost` to the parameter `accept`"):
+            with pytest.raises(StepFailedError, match=r"add `preflight\.data-lost` to the parameter `accept`"):
                 upload(runbook, step)
             assert cluster.server.restored == last_upload
             assert upload(runbook, step, "preflight.data-lost").todo == ()
