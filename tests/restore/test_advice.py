@@ -84,11 +84,11 @@ def motd(client: Client) -> str:
         return ""
 
 
-def restore(client: Client, backup: Path, folder: Path, **options: Any) -> Any:
+def restore(client: Client, backup: Path, folder: Path, accept: tuple[str, ...] = (), **options: Any) -> Any:
     planned = plan(client, backup, **options)
     assert planned.errors() == []
     options |= {"journal": folder / "journal", "confirm": planned.confirmation, "allow_changes": True, "timeout": 3}
-    return apply(client, planned, backup, **options)
+    return apply(client, planned, backup, accept=accept, **options)
 
 
 def paste_code(verdict: Verdict, server: RealServer, folder: Path) -> None:
@@ -198,7 +198,8 @@ def test_one_machine_with_keys_in_vault_keeps_its_task_through_an_empty_server(t
         machine.start()
         wait_for_leader(machine.address)
         wait_for_key(machine.address, "")
-        findings = restore(client, rescued, tmp_path).report.finding_list
+        accept = ("preflight.data-lost",)  # The task has to keep its disk without a save.
+        findings = restore(client, rescued, tmp_path, accept).report.finding_list
         (unreadable,) = (each for each in findings if each.check == "check.variable")
         assert BRING_KEYS.page in unreadable.advice
 

@@ -193,13 +193,14 @@ def test_writes_and_plans_go_to_the_region_that_was_asked(tmp_path: Path) -> Non
         through_main = Client(first.address, token=main.token, region="us")
         through_us = Client(second.address, token=main.token, region="global")
 
+        copying = {"accept": ["preflight.other-cluster"]}  # Each region has its own state.
         for client in (us.client, through_main):
-            (note,) = recover(client, backup, "jobs/default/web").steps["Note"]
+            (note,) = recover(client, backup, "jobs/default/web", **copying).steps["Note"]
             assert "was in region global, and goes to region us" in note
             assert (us("GET", "job/web")["Region"], main("GET", "job/web")) == ("us", None)
             us("DELETE", "job/web?purge=true")
             with pytest.raises(RecoverError, match=r"Nomad 1\.7\.7 does not support UI"):
-                recover(client, backup, "jobs/default/new")
+                recover(client, backup, "jobs/default/new", **copying)
             with pytest.raises(RecoverError, match="authoritative region global"):
                 recover(client, backup, "namespaces/shop")
             planned = plan(client, backup, folder=tmp_path)
