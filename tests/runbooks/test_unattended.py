@@ -14,6 +14,7 @@ from snapkit.restore.clients.client_probe import Probed
 from snapkit.restore.clients.job_watch_result import OperatorStep
 from snapkit.restore.messages import CHECKS
 from snapkit.runbooks.verdict import StepFailedError
+from tests.conftest import path_of
 from tests.investigate.fleet.series import HERE, made
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import run_cells
@@ -116,6 +117,14 @@ def test_an_ineligible_client_is_a_task_only_on_new_servers(restore, has_new_ser
     monkeypatch.setattr("snapkit.restore.planning.plan.are_new_servers", lambda *_: has_new_servers)
     verdict = restore().wait_for_clients()
     assert (verdict.status, bool(verdict.todo)) == ("warning", has_new_servers)
+
+
+def test_a_new_backup_that_needs_the_keystore_is_a_reminder(restore, monkeypatch):
+    report = snapkit.verify(path_of("v1.8.4/tuesday"))
+    monkeypatch.setattr("snapkit.runbooks.steps.restore.final_steps._verify_new_backup", lambda *_: report)
+    run = restore()
+    run.compare_servers(), run.save_backup()
+    assert any("keystore directory" in task for task in run.finish().todo)
 
 
 def test_a_restore_fails_while_saved_data_has_to_be_put_back(restore, monkeypatch):

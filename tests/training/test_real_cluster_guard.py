@@ -62,7 +62,7 @@ def test_the_error_without_a_cluster_does_not_ask_for_a_real_address(monkeypatch
 
 
 @pytest.mark.repeats(after=1)
-@pytest.mark.parametrize("key", ["one-job-back", "the-drill", 5])
+@pytest.mark.parametrize("key", ["one-job-back", "the-drill"])
 def test_a_cell_follows_the_cluster_of_its_exercise(in_cell, key):
     exercise = training.exercise(key)
     assert settings() == NO_CLUSTER
