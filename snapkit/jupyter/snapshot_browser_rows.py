@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import pandas as pd
 
-from snapkit._internal.display.frames import KEY_TEXT
+from snapkit._internal.display.frames import KEY_TEXT, typed_frame
 from snapkit._internal.display.text import counted
 from snapkit._internal.schema.types import fields, table_type
 from snapkit.analysis.access.who import permissions
@@ -31,7 +31,9 @@ from snapkit.jupyter.record_tree import Record
 from snapkit.jupyter.snapshot_browser_links import with_links
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.flat_tables import FLAT_TABLES
-from snapkit.snapshot.keyring import note_on_unread
+from snapkit.snapshot.search import HIT_COLUMNS
+from snapkit.snapshot.search_patterns import compile_query
+from snapkit.snapshot.search_variables import describe_undecrypted
 
 PLACEMENTS, PERMISSIONS = "Jobs by node", "Permissions"  # the computed tables
 COMPUTED = {PLACEMENTS: "placements", PERMISSIONS: "permissions"}  # with the function that returns each
@@ -100,8 +102,7 @@ class RowReader:
         if place.why:
             return ShownRows(pd.DataFrame(), explanation=self._why_html(*place.why))
         if place.query:
-            hits = self._snapshot.search(place.query, ignore_case=True, reveal=self._reveal)
-            return ShownRows(hits.drop(columns=KEY_TEXT), note_on_unread(self._snapshot))
+            return self._search_rows(place.query)
         if place.table == PLACEMENTS:
             return self._placement_rows()
         if place.table == PERMISSIONS:
@@ -130,6 +131,14 @@ class RowReader:
             html += f"<p>Skipped {counted(skipped, 'earlier file')} (damaged, from another cluster, or too many).</p>"
         subjects = [f"jobs/{explanation.job}", *(change.place for change in explanation.changes)]
         return with_links(html, self._workload, subjects)
+
+    def _search_rows(self, text: str) -> ShownRows:
+        """Return the hits with the note on what was not searched. `Snapshot.search()` would warn below the widget."""
+        query = compile_query(text, ignore_case=True)
+        [hits], undecrypted = self._snapshot._search([query], self._snapshot._mask_unless(self._reveal))
+        count = sum(map(len, undecrypted.values()))
+        note = describe_undecrypted(counted(count, "variable")) if count else ""
+        return ShownRows(typed_frame(HIT_COLUMNS, hits).drop(columns=KEY_TEXT), note)
 
     def _placement_rows(self) -> ShownRows:
         """Return how many allocations of each job run on each node."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import lru_cache
 
 # The parser and compiler of `re`. No public module has them, because sre_parse is deprecated.
 from re import _compiler, _parser  # type: ignore[attr-defined]
@@ -22,7 +23,7 @@ MAX_REPEAT = 1_000  # the highest `{n}` that RE2 accepts
 
 #: Finds the records of dispatched jobs, because a search also has to decompress their payload. It matches the name of
 #: the field Payload, and the first byte of a string that is not empty.
-PAYLOAD = r"Payload[\xa1-\xbf\xc4-\xc6\xd9-\xdb]"
+PAYLOAD = rb"Payload[\xa1-\xbf\xc4-\xc6\xd9-\xdb]"
 REPLACEMENT = "\N{REPLACEMENT CHARACTER}"  # replaces a byte that is not UTF-8
 ANYTHING = r"[\x00-\xff]*"
 NON_ASCII = r"[\x80-\xff]+"  # a character beyond ASCII, or a byte that is not UTF-8
@@ -139,8 +140,10 @@ def _widened_pattern(tree: Iterable[tuple[Any, Any]], flags: int, is_str: bool) 
     parts = []
     for op, argument in tree:
         match op.name:
-            case "LITERAL" | "NOT_LITERAL" | "ANY" | "IN":  # `a`, `[^a]`, `.`, `[a-z]`
+            case "LITERAL" | "NOT_LITERAL" | "ANY":  # `a`, `[^a]`, `.`
                 parts.append(_character_pattern((op, argument), flags, is_str))
+            case "IN":  # `[a-z]`
+                parts.append(_character_pattern((op, tuple(argument)), flags, is_str))
             case "MAX_REPEAT" | "MIN_REPEAT" | "POSSESSIVE_REPEAT":  # `a{2,3}`, `a{2,3}?`, `a{2,3}+`
                 minimum, maximum, inner = argument  # 2, 3, `a`
                 limit = str(maximum) if maximum <= MAX_REPEAT else ""
@@ -168,6 +171,7 @@ def _group_flags(flags: int, added: int, removed: int) -> int:
     return (flags | added) & ~removed
 
 
+@lru_cache(1_000)  # A list of indicators repeats the same characters.
 def _character_pattern(node: tuple[Any, Any], flags: int, is_str: bool) -> str:
     """Return an RE2 pattern for a node that matches one character, such as `a`, `.` or `[a-z]`.
 
