@@ -90,7 +90,7 @@ def _to_json(outcome: Outcome) -> dict[str, Any]:
         "Journal": outcome.journal,
         "Head": outcome.head,
         "Safety": outcome.safety,
-        "Check": outcome.report and outcome.report.to_json(),
+        "Check": None if outcome.report is None else outcome.report.to_json(),
         "Jobs": [{"Namespace": namespace, "Job": job, "State": state} for (namespace, job), state in jobs.items()],
         "Steps": [_step_json(step) for step in steps],
         "NextSteps": [_step_json(step) for step in _next_steps_for_scripts(outcome)],

@@ -28,9 +28,6 @@ class Situation(Verdict):
         """Whether the cluster works."""
         return not self.problems
 
-    def __bool__(self) -> bool:
-        return self.ok
-
 
 def done(text: str, *details: Detail) -> Situation:
     """Report work on a machine."""
