@@ -16,6 +16,7 @@ from snapkit._internal.display.spreadsheets import sanitize_table
 from snapkit._internal.display.text import printable_json
 from snapkit._internal.files import publish, refuse_existing, temporary_name
 from snapkit._internal.parameters import normalize_arguments
+from snapkit.archive.outputs import refuse_backup
 from snapkit.errors import SnapshotError
 
 
@@ -47,6 +48,7 @@ def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None,
         advice = f"Use one of: {', '.join(dict.fromkeys(_FORMATS.values()))}"
         raise SnapshotError(f"A timeline can't be written as {file_format!r}.", str(target), advice)
     refuse_existing(target, overwrite)
+    refuse_backup(target)
     with temporary_name(target) as temporary:
         if file_format == "parquet":
             pyarrow.parquet.write_table(_to_arrow(frame), temporary)

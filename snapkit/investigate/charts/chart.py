@@ -22,6 +22,7 @@ from snapkit._internal.display.html import escaped, plain_line
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic
 from snapkit._internal.parameters import normalize_arguments
+from snapkit.archive.outputs import refuse_backup
 from snapkit.errors import SnapshotError, requires
 from snapkit.investigate.charts.canvas import LABEL, LEFT, PAINT, PIXELS_PER_INCH, POINT, SMALL, TITLE, WIDTH, Canvas
 from snapkit.investigate.charts.fonts import add_fallbacks
@@ -154,6 +155,7 @@ class Chart:
         suffix = Path(path).suffix.lower()
         if suffix not in IMAGE_SUFFIXES:
             raise SnapshotError("Unsupported image format.", str(path), "Use the extension .svg or .png.")
+        refuse_backup(path)
         rendered = self._render_image(suffix.removeprefix("."))
         with atomic(path, overwrite) as file:
             file.write(rendered)
