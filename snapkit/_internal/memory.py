@@ -1,8 +1,10 @@
-"""Keeps Python's cyclic garbage collector out of the way of bulk decoding."""
+"""Keeps Python's cyclic garbage collector out of the way of bulk decoding, and Arrow within a memory limit."""
 
 from __future__ import annotations
 
 import gc
+import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -34,3 +36,16 @@ def gc_relaxed() -> Iterator[None]:
         yield
     finally:
         gc.set_threshold(before)
+
+
+def fit_arrow_into_limit() -> None:
+    """Under `ulimit -d` or `ulimit -v`, let Arrow use the system's allocator. Arrow reads that when it is imported.
+
+    Its own allocator is faster, but reserves 1 GiB at once, which such a limit counts.
+    """
+    if sys.platform != "win32":
+        import resource
+
+        limits = (resource.getrlimit(kind)[0] for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS))
+        if any(limit != resource.RLIM_INFINITY for limit in limits):
+            os.environ.setdefault("ARROW_DEFAULT_MEMORY_POOL", "system")
