@@ -45,7 +45,7 @@ def _notes_on_missing(
 ) -> Iterator[str]:
     """Count the rows that are selected only for lack of a number or boolean."""
     others = {each: _other_value(each, frame) for each in masks if each.is_negated and _is_quantity(each)}
-    # All change at once, because in `ExitCode != 0 or Signal != 0`, either one selects a row without values.
+    # All change at once, because in `A != true or B != true`, either one selects a row without values.
     strict = {each: masks[each] | ~differs for each, (_, differs) in others.items()}
     lost = condition.combine(masks) & ~condition.combine(masks | strict)
     if lost.any():

@@ -110,3 +110,14 @@ def test_a_file_name_in_the_encoding_of_an_old_windows_is_no_obstacle(arguments,
     file = tmp_path / os.fsdecode(b"M\xe4rz.snap")
     file.write_bytes(FRIDAY.read_bytes())
     assert json.loads(run(*arguments, MONDAY, file, "--json").out)
+
+
+def test_a_value_that_nothing_can_be_compared_with_is_refused() -> None:
+    ran = run("show", FRIDAY, "nodes", "--where", "Attributes.nomad.version > 1.9")
+    assert ran.status == 2
+    assert "versions need quotes" in ran.err
+
+
+def test_a_list_without_a_match_gets_one_note() -> None:
+    names = ", ".join(f"'job-{number}'" for number in range(100))
+    assert run("show", FRIDAY, "jobs", "--where", f"ID in ({names})").err.count("ID is never") == 1

@@ -54,17 +54,16 @@ def counts(notes: str) -> list[int]:
 @pytest.mark.parametrize(
     ("filter", "rows", "lacking"),
     [
-        ("Code != 0", 4, 3),
         ("Failed != true", 4, 1),
-        ("Code != 0 and Type != 'start'", 2, 1),
-        ("Code != 0 or Type = 'start'", 4, 1),
-        ("Code != 0 or Signal != 0", 4, 2),
-        ("Code != 0 and Signal != 0", 4, 3),
-        ("Code != 0 and Code != 137", 4, 3),
-        ("Code != 0 Type = start", 2, 2),
-        ("kill Code != 0", 1, 1),
-        ("Code != 0 and Code != null", 1, 0),
-        ("not Code != 0", 1, 0),
+        ("Failed != true and Type != 'start'", 2, 0),
+        ("Failed != true or Type = 'start'", 4, 0),
+        ("Failed != true Type = start", 2, 1),
+        ("start Failed != true", 2, 1),
+        ("Code != 0", 1, 0),
+        ("Code != 0 or Code = null", 4, 0),
+        ("Code != 0 or Signal != 0", 2, 0),
+        ("Code != 0 and Code != 137", 1, 0),
+        ("not Code != 0", 4, 0),
         ("not Code = 0", 4, 0),
         ("Type != exit", 3, 0),
     ],
@@ -128,4 +127,4 @@ def test_no_count_depends_on_a_masked_value(file: Path, where: str) -> None:
 
 @pytest.mark.filterwarnings("error")
 def test_python_gets_no_warning() -> None:
-    assert matching(columns(EVENTS), len(EVENTS), "Code != 0").sum() == 4
+    assert matching(columns(EVENTS), len(EVENTS), "Failed != true").sum() == 4

@@ -64,7 +64,8 @@ RECORD: Mapping[str, Any] = {
         ("Stop < 1", False),
         ("None == null", True),
         ("Missing == null", True),
-        ("Missing != 1", True),
+        ("Missing != 1", False),
+        ("not Missing = 1", True),
         ("Missing < 1", False),
         ("Missing ~ 'x'", False),
         ("Empty == ''", True),
@@ -120,7 +121,8 @@ RECORD: Mapping[str, Any] = {
         ("When = '2026-11-23' and SubmitTime in ('2026-11-22', '2026-11-23')", True),
         ("When = '2026-11-23 22:08'", True),
         ("When != '2026-11-23'", False),
-        ("When <= '2026-11-23'", False),
+        ("When <= '2026-11-23'", True),
+        ("When <= '2026-11-22'", False),
         ("When > '2026-11' and When < '2027' and When > ''", True),
         ("When < '23.11.2025'", False),
         ("Meta.run = '2026-11-23'", False),
@@ -130,6 +132,23 @@ RECORD: Mapping[str, Any] = {
 )
 def test_conditions(text: str, meets: bool) -> None:
     assert parse_condition(text).matches(RECORD) is meets
+
+
+@pytest.mark.parametrize(
+    ("less", "more"),
+    [
+        ("1.9.0", "1.11.3"),
+        ("v1.9.7+ent", "1.10"),
+        ("5.15.0-80", "5.15.0-101-generic"),
+        ("4GB", "16GB"),
+        ("0B", "512 MiB"),
+        ("900MB", "1G"),
+        ("2026-09-x", "2026-11-x"),
+    ],
+)
+def test_versions_and_sizes_are_ordered_by_value(less: str, more: str) -> None:
+    assert parse_condition(f"Value < '{more}'").matches({"Value": less})
+    assert not parse_condition(f"Value <= '{less}'").matches({"Value": more})
 
 
 @pytest.mark.parametrize(
