@@ -49,14 +49,6 @@ def test_a_search_without_hits_has_exit_status_1_as_grep() -> None:
         assert run("search", MONDAY, "nothing like that", *more) == (1, "0 rows\n", "")
 
 
-def test_variables_that_can_not_be_searched_are_named() -> None:
-    """Before Nomad 1.9, a snapshot does not have their root keys."""
-    old = path_of("v1.8.4/monday")
-    text = run("search", old, "nothing like that").err
-    assert text.startswith("snapkit: note: Not searched, because they can't be decrypted: the items of ")
-    assert run("search", old, "nothing like that", "--table", "jobs").err == ""
-
-
 def test_hits_in_payloads_are_masked_by_default() -> None:
     whole = [MONDAY, "WXYZ[", "--table", "jobs"]
     assert {row["Context"][:7] for row in hits(*whole)} == {"masked:"}

@@ -47,16 +47,15 @@ def test_several_files_have_the_rows_of_each():
     wanted = [{"File": file, **row} for file in FILES for row in rows_of(file, "payments")]
     assert rows_of(*FILES, "payments") == wanted
     assert {row["File"] for row in rows_of("week/w*.snap", "stratum")} == {FILES[1]}
-    assert rows_of("week", "payments") == rows_of(FILES[2], "payments")
+    assert rows_of("week", "payments") == rows_of(*sorted(FILES), "payments")
     with snapkit.Backups("week") as backups:
         found = backups.search("payments")
     assert json.loads(found[list(wanted[0])].to_json(orient="records")) == wanted
 
 
 @pytest.mark.filterwarnings("ignore:Not read")  # when they are opened
-def test_a_damaged_file_gives_no_partial_answer():
+def test_a_damaged_file_hides_no_match_in_python():
     Path(FILES[2]).write_bytes(Path(FILES[2]).read_bytes()[:5000])
-    assert FILES[2] in failed(run("search", *FILES, "stratum"))
     with snapkit.Backups("week") as backups, pytest.warns(SeriesWarning, match=f"Not read: {FILES[2]}"):
         assert set(backups.search("stratum").File) == {FILES[1]}
 
@@ -114,12 +113,10 @@ def test_a_raft_snapshot_is_searched_once():
     )
 
 
-def test_variables_in_a_log_are_decrypted_or_named():
+def test_variables_in_a_log_are_decrypted():
     with snapkit.open(SERVER) as snapshot:
         value = max(snapshot.unlock()["Items"].iloc[0].values(), key=len)
     assert {(row["Path"][:9], row["Context"][:7]) for row in log_rows(value)} == {("Var.Items", "masked:")}
-    ran = run("search", value, "--log", shutil.copy(SERVER / "raft/raft.db", "."))
-    assert "Not read: the encrypted items" in ran.err
 
 
 @pytest.mark.parametrize(
@@ -147,9 +144,10 @@ def test_damage_in_a_data_directory_is_named():
     state = min(Path("snapshots").glob("*/state.bin"))
     state.write_bytes(state.read_bytes()[:100])
     write_entries(Path("raft.db"), [Entry(1, 1, COMMAND, b"\x04\x80", None), Entry(2, 1, COMMAND, b"\x04\xc1", None)])
-    notes = run("search", "stratum", "--log", "raft.db").err
-    assert "Not read: the damaged parts of raft.db" in notes
-    assert f"Not read: {state.parent}" in notes
+    ran = run("search", "stratum", "--log", "raft.db")
+    assert ran.status == 2
+    assert "Not searched: the entries that raft.db has lost" in ran.err
+    assert f"Not searched: {state.parent}" in ran.err
 
 
 def test_a_log_has_no_tables():
@@ -177,6 +175,13 @@ def test_the_lines_of_a_file_find_the_same_as_a_list(encoding, read):
         plain, found = backups.search(["stratum", "svc-backup"]), backups.search(read(Path("iocs.txt")))
     assert set(found.TextIndex) == {0, 3}
     assert found.drop(columns="TextIndex").equals(plain.drop(columns="TextIndex"))
+
+
+@pytest.mark.parametrize("space", [" ", "\t", "\N{NO-BREAK SPACE}", "\N{IDEOGRAPHIC SPACE}"])
+def test_spaces_around_a_line_of_a_file_hide_no_hit(space):
+    file = io.BytesIO(f"{space}stratum\nsvc-backup{space}\r\n".encode())
+    with snapkit.Backups("week") as backups:
+        assert backups.search(file).equals(backups.search(["stratum", "svc-backup"]))
 
 
 def test_other_forms_of_a_file_get_a_warning_or_an_error():

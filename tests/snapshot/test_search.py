@@ -17,6 +17,7 @@ from snapkit._internal.schema.codec import Leaf, decompress_payload, text, unpac
 from snapkit._internal.schema.types import ANY, Type, record_type
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from snapkit.snapshot import search as module
+from snapkit.snapshot import search_scan
 from snapkit.snapshot import search_patterns as patterns
 from snapkit.snapshot.record_keys import part_of_key
 from tests.conftest import ARCHIVES, path_of
@@ -27,7 +28,7 @@ from tests.support.random_records import RECORDS
 @pytest.fixture(autouse=True)
 def large(monkeypatch: pytest.MonkeyPatch) -> None:
     """Use the fast scan, which is otherwise only for large states."""
-    monkeypatch.setattr(module, "MIN_SCANNED_BYTES", 0)
+    monkeypatch.setattr(search_scan, "MIN_SCANNED_BYTES", 0)
 
 
 Open = Callable[..., snapkit.Snapshot]
@@ -456,7 +457,7 @@ def test_text_that_resembles_a_payload_is_not_decompressed(open_: Open) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("batch", [1, 3, 50])
 def test_a_state_is_searched_completely_in_batches(batch: int, open_: Open, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(module, "BATCH", batch)
+    monkeypatch.setattr(search_scan, "BATCH", batch)
     for archive in ("v2.0.5/friday", "every-table/every-table"):
         snap = open_(path_of(archive))
         assert found(snap, "e") == places(snap, lambda value: b"e" in value)
@@ -531,14 +532,13 @@ def test_small_states_give_the_same_hits_without_the_fast_scan(
 ) -> None:
     snap = open_(path_of("v2.0.5/wednesday"))
     scanned = snap.hits(wanted, regex=True, reveal=True)
-    monkeypatch.setattr(module, "MIN_SCANNED_BYTES", 1 << 20)
+    monkeypatch.setattr(search_scan, "MIN_SCANNED_BYTES", 1 << 20)
     assert snap.hits(wanted, regex=True, reveal=True) == scanned != []
 
 
 def test_a_small_state_is_scanned_if_the_case_is_ignored(open_: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     snap = open_(path_of("v2.0.5/wednesday"))
-    snap.search("web")  # A DataFrame loads pyarrow.
-    monkeypatch.setattr(module, "MIN_SCANNED_BYTES", 1 << 30)
+    monkeypatch.setattr(search_scan, "MIN_SCANNED_BYTES", 1 << 30)
     monkeypatch.setattr(module, "walk", lambda *_, **__: pytest.fail("A record was decoded."))
     assert snap.hits("no-such-indicator", ignore_case=True, tables=["jobs", "allocs"]) == []
 

@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 from typing import Literal, NamedTuple
 
 from snapkit.archive.copy_marks import is_redacted
+from snapkit.findings import UnreadableSource
 from snapkit.investigate.report.sections import CheckedSource
 from snapkit.snapshot import Snapshot
 
@@ -18,7 +19,7 @@ class EvidenceFile(NamedTuple):
 
     name: str
     source: str
-    verdict: Literal["intact", "errors", "damaged", "foreign", "discarded"]
+    verdict: Literal["intact", "errors", "damaged", "unreadable", "foreign", "discarded"]
     taken: datetime | None
     raft_index: int | None
     sha256: str  # empty for a directory
@@ -42,22 +43,27 @@ def evidence_files(
     used: Sequence[Snapshot],
     skipped: Sequence[CheckedSource],
     discarded: Sequence[Snapshot] = (),
+    unreadable: Sequence[UnreadableSource] = (),
 ) -> list[EvidenceFile]:
     """Return each source with its verdict, the used ones first and in order. See `usable_snapshots()`."""
     sources = [*checked, *skipped]
-    names = [PurePosixPath(source.report.source).name for source in sources]
+    paths = [*(source.report.source for source in sources), *(each.source for each in unreadable)]
+    names = [PurePosixPath(path).name for path in paths]
     if len(set(names)) < len(names):
-        names = [source.report.source for source in sources]
+        names = paths
+    used_ids = set(map(id, used))
     files = []
-    for name, source in zip(names, sources, strict=True):
+    for name, source in zip(names, sources, strict=False):
         file = EvidenceFile(name, source.report.source, "damaged", None, None, source.sha256, source.argument)
         snapshot = source.snapshot
         if snapshot is not None and not source.damage and not snapshot._lacks_records:
             file = file._replace(verdict="foreign", taken=snapshot.meta.taken, raft_index=snapshot.meta.index)
             file = file._replace(is_redacted=is_redacted(snapshot.archive.meta))
-            if any(snapshot is other for other in used):
+            if id(snapshot) in used_ids:
                 file = file._replace(verdict="intact" if source.report.ok else "errors")
             elif snapshot in discarded:
                 file = file._replace(verdict="discarded")
         files.append(file)
+    for name, each in zip(names[len(sources) :], unreadable, strict=True):
+        files.append(EvidenceFile(name, each.source, "unreadable", None, None, "", ""))
     return sorted(files, key=lambda file: (file.verdict not in ("intact", "errors"), file.raft_index or 0))

@@ -36,6 +36,10 @@ def headline(incident: Incident, files: Sequence[EvidenceFile]) -> str:
     verdicts = Counter(file.verdict for file in files)
     if damaged := verdicts["damaged"]:
         facts.append(f"{counted(damaged, 'snapshot file')} {'is' if damaged == 1 else 'are'} damaged")
+    if verdicts["unreadable"]:
+        facts.append(f"{counted(verdicts['unreadable'], 'file')} can't be read")
+    if incident.has_damaged_log:
+        facts.append("The Raft log has lost entries")
     if verdicts["errors"]:
         facts.append(f"{counted(verdicts['errors'], 'file')} failed verification")
     if verdicts["foreign"]:
@@ -64,6 +68,8 @@ def _headline_facts(incident: Incident) -> list[str]:
         return [*lead, "The changes could not be examined"]
     if count := len(incident.to_review):
         return [*lead, f"{counted(count, 'change')} {'needs' if count == 1 else 'need'} review"]
+    if incident.has_damaged_log:  # The lost entries may have had such a change.
+        return lead
     return jobs or [*lead, "No change was flagged for review"]
 
 
@@ -198,13 +204,13 @@ def answers(incident: Incident, files: Sequence[EvidenceFile]) -> list[Answer]:
     if not incident.snapshots:
         limit = "It takes an intact snapshot to tell."
         return [
-            _evidence_answer(files),
+            _evidence_answer(incident, files),
             Answer("Jobs", "Unknown", limit),
             Answer("Suspicious changes", "Unknown", limit),
         ]
     if incident.leads_with_jobs:
-        return [_jobs_answer(incident), _changes_answer(incident), _evidence_answer(files)]
-    return [_changes_answer(incident), _jobs_answer(incident), _evidence_answer(files)]
+        return [_jobs_answer(incident), _changes_answer(incident), _evidence_answer(incident, files)]
+    return [_changes_answer(incident), _jobs_answer(incident), _evidence_answer(incident, files)]
 
 
 def _jobs_answer(incident: Incident) -> Answer:
@@ -255,6 +261,8 @@ def _changes_answer(incident: Incident) -> Answer:
     if incident.to_review:
         limit = "Rules flagged these changes. Each may be benign."
         return Answer(question, count_severities(incident.to_review.values()), limit, "change")
+    if incident.has_damaged_log:
+        return Answer(question, "Unknown", "No change was flagged, but the Raft log has lost entries.", "impaired")
     limit = "Rules miss some attacks, and changes that were undone between snapshots."
     if incident.log is not None:
         limit = "Rules miss an attack that looks like ordinary work."
@@ -263,9 +271,10 @@ def _changes_answer(incident: Incident) -> Answer:
     return Answer(question, "No errors or warnings", limit)
 
 
-def _evidence_answer(files: Sequence[EvidenceFile]) -> Answer:
+def _evidence_answer(incident: Incident, files: Sequence[EvidenceFile]) -> Answer:
     for verdict, words, limit in (
         ("damaged", "damaged", "Left out of the answers"),
+        ("unreadable", "unreadable", "Left out of the answers"),
         ("foreign", "from another cluster", "Left out of the answers"),
         ("errors", "with errors", "Readable, but verify found errors"),
     ):
@@ -274,6 +283,8 @@ def _evidence_answer(files: Sequence[EvidenceFile]) -> Answer:
             share = f"{len(names):,} of {len(files):,} files" if len(files) > 1 else "1 file"
             answer = f"{share} {words}"
             return Answer("Evidence", answer, f"{limit}: {listed(names, 2)}.", "down")
+    if incident.has_damaged_log:
+        return Answer("Evidence", "The Raft log is damaged", "Its lost entries are missing from the answers.", "down")
     if redacted := sum(file.is_redacted for file in files):
         share = f"{redacted:,} of {len(files):,} files" if len(files) > 1 else "1 file"
         return Answer("Evidence", f"{share} redacted", "For complete answers, ask for the originals.", "impaired")
