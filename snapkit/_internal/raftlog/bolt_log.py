@@ -41,6 +41,7 @@ class BoltLog:
     Attributes:
         damage: The damaged parts.
         lost_end: None if the end of the log is intact. Otherwise the highest index that is known to have existed.
+        hit: The first and the last index of each damaged page that had entries, as far as they are known.
     """
 
     def __init__(self, file: BoltFile, term_of: Callable[[memoryview], int | None]) -> None:
@@ -50,6 +51,7 @@ class BoltLog:
         self._unreadable: set[int] = set()  # pages that are not known to be free, and are neither leaf nor branch
         self.damage: list[Damage] = []
         self.lost_end: int | None = None
+        self.hit: list[int] = []
 
     def stored(self) -> Iterator[StoredEntry]:
         """Yield the entries in the order of their indexes."""
@@ -88,6 +90,8 @@ class BoltLog:
             yield from self._newest_copies(leaves, high)
         is_truncated = bool(self._file.metas) and len(self._file.used) < self._file.metas[0].pages
         was_branch = free is not None and leaves and self._unreadable <= {page} and not is_truncated
+        if not was_branch:
+            self.hit += [low] if high is None else [low, high - 1]
         if high is None and not was_branch:
             # A leaf that begins before the damaged one was split, which only a further entry causes.
             ends = (leaf.last + (leaf.first < low <= leaf.last) for leaf in all_leaves if leaf.is_plausible)

@@ -34,6 +34,7 @@ def history(
     The history of a parameterized or periodic job includes its child jobs. More snapshots show more versions. A
     Raft log adds every version that it retains, with exact times and authors.
     """
+    from snapkit.analysis.log import require_complete
     from snapkit.diff.history import history as history_of
 
     kind = BY_TABLE.get(table_name(object_))
@@ -51,6 +52,7 @@ def history(
         table = table_name(object_.partition("/")[0])
         if len(snapshots) > 1 and BY_TABLE[table].api_path:
             echo(f"To recover the object as it was in a snapshot: snapkit recover FILE {shlex.quote(object_)}")
+    require_complete(raft_log)
 
 
 def _may_be_file(argument: str) -> bool:

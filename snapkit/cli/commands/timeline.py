@@ -71,6 +71,8 @@ def timeline(
     More snapshots narrow the time windows and show what was deleted. --all, --kind, --json and --output add all
     other events. --kind, --table, --job and --node may be repeated.
     """
+    from snapkit.analysis.log import require_complete
+
     if format_ is not None and output is None:
         raise SnapshotError("--format requires --output.", advice="Add --output FILE, or use --json.")
     require_free(overwrite, output, inputs=files)
@@ -81,6 +83,7 @@ def timeline(
         only_actions = not (all_ or kind or json_ or output is not None)
         if only_actions and not any(filters):
             _show_all_actions(snapshots, raft_log, row_limit(limit))
+            require_complete(raft_log)
             return
         events = _filtered_events(
             snapshots, raft_log, filters, only_actions, is_for_screen=output is None and not json_
@@ -93,6 +96,7 @@ def timeline(
         _show_actions(events, row_limit(limit))
     else:
         _show(events, row_limit(limit))
+    require_complete(raft_log)
 
 
 def _filtered_events(
