@@ -65,8 +65,9 @@ def log(
     """Show who wrote what, and when, from the Raft log of a server.
 
     -o writes a timeline for Timesketch (.csv, .jsonl) or .parquet. With --append: exit status 1 if entries are missing.
+    Without it: exit status 2 if damage has destroyed entries.
     """
-    from snapkit.analysis.log import LIMITS, open_log, select
+    from snapkit.analysis.log import LIMITS, open_log, require_complete, select
     from snapkit.analysis.log.audit import is_audit_log, read
 
     if entry is not None and reveal and output is not None:
@@ -85,12 +86,12 @@ def log(
         names = dict(zip(writes["Accessor"], writes["Token"], strict=True))
         _show(select(writes, **conditions), names, limit, output, overwrite, json_)
         return
+    if append is not None:
+        _append(source, snapshots or (), recovered, append, json_)
+        return
     opened = open_log(source, *(snapshots or ()), recovered=recovered)
     with opened:
         note(*opened.notes)
-        if append is not None:
-            _append(opened, append, json_)
-            return
         note_gaps(opened)
         if entry is not None:
             print_json(opened.get(entry, reveal=reveal))
@@ -114,6 +115,7 @@ def log(
             rows = select(rows[rows.index > last], **conditions)  # the index is the Raft index
             if len(rows):
                 _show(rows, opened.tokens, 0, None, False, json_)
+        require_complete(opened)
 
 
 def _note_missing(writes: pd.DataFrame, tokens: Sequence[str], namespace: str | None) -> None:
@@ -138,20 +140,29 @@ def _describe_coverage(opened: Log, entries: pd.DataFrame) -> str:
     period = ""
     if len(times):
         period = f", from {format_time(times.min())} to {format_time(times.max())} UTC"
-    return f"This log contains entries {opened.first:,} to {opened.last:,}{period}."
+    return f"This log contains entries {opened.first:,} to {opened.last:,}{period}. {opened.lost_entries}".rstrip()
 
 
-def _append(opened: Log, path: Path, json_: bool) -> None:
-    from snapkit.analysis.log import audit
+def _append(source: str, snapshots: Sequence[str], recovered: bool, path: Path, json_: bool) -> None:
+    from snapkit.analysis.log import audit, open_log
+    from snapkit.analysis.log.other_history import OtherHistoryError
 
-    added, covered = audit._append(opened, path)
+    try:
+        opened = open_log(source, *snapshots, recovered=recovered)
+    except OtherHistoryError as error:  # The snapshots only add names, and the writes must not wait.
+        note(f"The snapshots are not used. {error.message}")
+        opened = open_log(source, recovered=recovered)
+    with opened:
+        note(*opened.notes)
+        added, covered = audit._append(opened, path)
     note_gaps(opened, after=covered)  # An earlier run has named the others, and cron would mail them every minute.
     result = {"Path": str(path), "Writes": added.writes, "Missing": added.missing}
     print_result(json_, result, f"{path}: {counted(added.writes, 'write')} added")
-    if added.missing is not None:
-        first, last = added.missing
+    if added.missing is not None and added.missing[0] < opened.first:
+        first, last = added.missing[0], opened.first - 1
         lost = f"Nomad compacted entries {first:,} to {last:,} before this run.{_index_jump_note(first, last)}"
         note(f"{lost} Run it more often.", kind="warning")
+    if added.missing is not None or opened._stored.lost_end is not None:
         sys.exit(1)
 
 
