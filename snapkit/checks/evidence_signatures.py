@@ -11,7 +11,6 @@ import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeAlias
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
@@ -22,9 +21,8 @@ from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import as_written, canonical, parse_canonical, parse_chain
 from snapkit._internal.key_paths import shown_key_path
 from snapkit.checks import evidence_folder
+from snapkit.checks.recorded_files import Problem
 from snapkit.errors import SnapshotError, SourceError
-
-Problem: TypeAlias = tuple[str, str, str]  # the kind, the place and the message
 
 
 def signature_problems(

@@ -11,6 +11,7 @@ import stat
 import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,7 @@ import pytest
 from snapkit import archive
 from snapkit._internal.formats import EVIDENCE
 from snapkit._internal.hash_chain import GENESIS, ChainError, ChainWriter, canonical, copy_of_newest
+from snapkit._internal.source_notes import SeriesWarning
 from snapkit.checks import evidence, verify
 from snapkit.checks.evidence import EvidenceEntry, check, record
 from snapkit.errors import SnapshotError, SourceError
@@ -54,6 +56,17 @@ def entries(log: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in log.read_bytes().splitlines()]
 
 
+def as_format_2(log: Path, *files: list[dict[str, str]]) -> None:
+    """Rewrite a log as 0.18.0 wrote it, with these files in each entry."""
+    lines, previous = [], GENESIS
+    for entry, recorded in zip(entries(log), files, strict=True):
+        entry["sources"][0]["files"] = recorded
+        lines.append(canonical(entry | {"schema": "snapkit.evidence/2", "previous": previous}))
+        previous = hashlib.sha256(lines[-1]).hexdigest()
+    log.write_bytes(b"".join(lines))
+    copy_of_newest(log).write_bytes(lines[-1])
+
+
 def kinds(log: Path, **kwargs: Any) -> list[str]:
     return [problem.kind for problem in check(log, **kwargs)[0]]
 
@@ -74,7 +87,7 @@ def test_an_entry_has_the_file_its_hashes_the_arguments_and_the_findings(log: Pa
     written = add(log, report, target="1.6.2", fail_on="error")
     [entry] = entries(log)
     assert entry.keys() == {"schema", "number", "previous", "recorded", "tool", "arguments", "sources"}
-    assert (entry["schema"], entry["number"], entry["previous"]) == ("snapkit.evidence/2", 1, GENESIS)
+    assert (entry["schema"], entry["number"], entry["previous"]) == ("snapkit.evidence/3", 1, GENESIS)
     assert written == EvidenceEntry(1, hashlib.sha256(log.read_bytes()).hexdigest())
     assert entry["recorded"] == "2026-11-24T08:00:00Z"
     assert entry["arguments"] == {"target": "1.6.2", "fail_on": "error"}
@@ -137,7 +150,32 @@ def test_a_change_to_the_raft_log_of_a_data_directory_is_detected(log: Path, tmp
 def test_other_files_and_streams_are_recorded_too(log: Path, tmp_path: Path) -> None:
     (tmp_path / "page.html").write_bytes(b"<html>")
     add(log, Report(str(tmp_path / "page.html"), FINDINGS), Report("<stdin>", ()), Report("9 bytes in memory", ()))
-    assert [(problem.kind, problem.place) for problem in check(log)[0]] == [("file-unchecked", "<stdin>")]
+    result = check(log)
+    assert [problem.place for problem in result.problems] == ["<stdin>", "9 bytes in memory"]
+    assert (kinds(log), result.verdict, result.ok, bool(result)) == (
+        ["file-unchecked"] * 2,
+        "not fully checked",
+        False,
+        False,
+    )
+
+
+@pytest.mark.essential
+def test_only_a_local_copy_of_the_same_snapshot_confirms_a_url(log: Path, snap: Path, tmp_path: Path) -> None:
+    add(log, replace(report_of(snap), source="s3://backups/nomad.snap"))
+    add(log, report_of(Path(shutil.copy(path_of("v2.0.5/friday"), tmp_path / "other.snap"))))
+    assert kinds(log) == ["file-unchecked"]
+    add(log, report_of(snap))
+    assert (bool(check(log)), check(log).verdict) == (True, "intact")
+
+
+@pytest.mark.essential
+@pytest.mark.skipif(sys.platform == "win32", reason="Symbolic links need a privilege on Windows")
+def test_a_raft_log_without_a_hash_is_not_intact(log: Path, tmp_path: Path) -> None:
+    file = shutil.copytree(DATA / "who-did-it" / "server", tmp_path / "copy" / "server") / "raft" / "raft.db"
+    file.symlink_to(file.rename(tmp_path / "elsewhere.db"))
+    add(log, verify(tmp_path / "copy"))
+    assert [(problem.kind, problem.place) for problem in check(log).problems] == [("file-unchecked", str(file))]
 
 
 @pytest.mark.essential
@@ -158,13 +196,13 @@ def test_a_url_gets_one_warning_and_is_not_requested_again(log: Path) -> None:
 @pytest.mark.essential
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no /dev/fd")
 @pytest.mark.parametrize("is_old_entry", [False, True])
-def test_redirected_input_is_not_accused(log: Path, snap: Path, is_old_entry: bool, monkeypatch) -> None:
+def test_redirected_input_is_not_accused(log: Path, snap: Path, is_old_entry: bool) -> None:
     """`verify /dev/stdin < FILE` reads a regular file, but the next process has another one under that name."""
-    with snap.open("rb") as file, monkeypatch.context() as patch:
-        if is_old_entry:
-            patch.setattr(evidence, "is_file_descriptor", lambda _: False)
+    with snap.open("rb") as file:
         add(log, Report(f"/dev/fd/{file.fileno()}", ()))
-    assert len(entries(log)[0]["sources"][0]["files"]) == is_old_entry
+    assert entries(log)[0]["sources"][0]["files"] == []
+    if is_old_entry:
+        as_format_2(log, [{"path": "/dev/fd/63", "sha256": GENESIS}])
     assert kinds(log) == ["file-unchecked"]
 
 
@@ -361,6 +399,72 @@ def test_files_are_found_after_they_were_moved_or_copied_with_the_evidence(tmp_p
         assert (problem.kind, problem.severity, problem.place) == ("file-altered", "error", str(file))
 
 
+@pytest.fixture
+def tree(tmp_path: Path) -> Path:
+    """A directory with a log, and with backups in two subdirectories. The log has recorded one outside it too."""
+    files = [tmp_path / name for name in ("a/tree/one/monday.snap", "a/tree/two/friday.snap", "nas/tuesday.snap")]
+    for file in files:
+        file.parent.mkdir(parents=True)
+        shutil.copyfile(path_of(f"v2.0.5/{file.stem}"), file)
+    (tmp_path / "a/tree/logs").mkdir()
+    add(tmp_path / "a/tree/logs/evidence.jsonl", *map(report_of, files))
+    return tmp_path / "a/tree"
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("left_out", "missing"),
+    [("nothing", []), ("friday.snap", ["friday"]), ("two", ["friday"]), ("*.snap", ["monday", "friday"])],
+)
+def test_no_original_stands_in_for_a_file_that_a_copy_lacks(
+    tree: Path, tmp_path: Path, left_out: str, missing: list[str]
+) -> None:
+    copy = shutil.copytree(tree, tmp_path / "b/deeper/copy", ignore=shutil.ignore_patterns(left_out))
+    with pytest.warns(SeriesWarning, match="original paths, such as .*tuesday.snap"):
+        problems = check(copy / "logs/evidence.jsonl").problems
+    assert [(problem.kind, Path(problem.place).stem) for problem in problems] == [
+        ("file-missing", each) for each in missing
+    ]
+    assert all(Path(problem.place).is_relative_to(copy) for problem in problems)
+
+
+def test_a_log_that_was_moved_alone_says_that_it_checks_the_originals(tree: Path, tmp_path: Path) -> None:
+    log = shutil.copytree(tree / "logs", tmp_path / "far/far/away/logs") / "evidence.jsonl"
+    with pytest.warns(SeriesWarning, match="original paths"):
+        assert kinds(log) == []
+    (tree / "one/monday.snap").write_bytes(b"x")
+    with pytest.warns(SeriesWarning, match="original paths"):
+        assert kinds(log) == ["file-altered"]
+
+
+@pytest.mark.essential
+@pytest.mark.skipif(sys.platform == "win32", reason="Symbolic links need a privilege on Windows")
+@pytest.mark.parametrize("is_format_2", [False, True])
+def test_a_link_can_move_on_while_its_earlier_targets_stay(log: Path, snap: Path, is_format_2: bool) -> None:
+    link, friday = (
+        snap.with_name("latest.snap"),
+        Path(shutil.copy(path_of("v2.0.5/friday"), snap.with_name("friday.snap"))),
+    )
+    for target in (snap, friday):
+        link.unlink(missing_ok=True)
+        link.symlink_to(target.name)
+        add(log, report_of(link))
+    if is_format_2:
+        hashes = [entry["sources"][0]["files"][0]["sha256"] for entry in entries(log)]
+        as_format_2(log, *([{"path": str(link), "relative": "../latest.snap", "sha256": each}] for each in hashes))
+    assert kinds(log) == []
+    snap.write_bytes(b"x")
+    assert kinds(log) == ["file-altered"]
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Symbolic links need a privilege on Windows")
+def test_a_file_that_became_a_link_to_another_backup_is_altered(log: Path, snap: Path) -> None:
+    add(log, report_of(snap))
+    snap.rename(snap.with_name("hidden"))
+    snap.symlink_to(shutil.copy(path_of("v2.0.5/friday"), snap.with_name("friday.snap")))
+    assert kinds(log) == ["file-altered"]
+
+
 def test_evidence_of_earlier_versions_finds_a_moved_file_by_its_name(tmp_path: Path, snap: Path, log: Path) -> None:
     """Earlier versions recorded no relative path, and wrote into the folder of the snapshot."""
     add(log, report_of(snap))
@@ -389,13 +493,14 @@ def test_evidence_is_never_written_to_the_folder_of_a_snapshot(snap: Path) -> No
     assert not snap.with_name("evidence.jsonl").exists()
 
 
-def test_a_file_that_was_replaced_and_verified_again_is_a_warning(log: Path, snap: Path) -> None:
+@pytest.mark.essential
+def test_a_file_that_was_replaced_and_verified_again_is_an_error(log: Path, snap: Path) -> None:
     add(log, report_of(snap))
     shutil.copyfile(path_of("v2.0.5/tuesday"), snap)
     assert kinds(log) == ["file-altered"]
     add(log, report_of(snap), number=1)
     [problem] = check(log)[0]
-    assert (problem.kind, problem.severity) == ("file-replaced", "warning")
+    assert (problem.kind, problem.severity) == ("file-replaced", "error")
     assert "entry 1" in problem.message
 
 

@@ -330,9 +330,11 @@ def test_evidence_is_recorded_and_checked(made: Any, tmp_path: Path) -> None:
     assert entry["arguments"]["target"] == "1.6.2"
     assert entry["arguments"]["files"] == [str(snap), "note"]
     assert [source["report"]["ok"] for source in entry["sources"]] == [False, True]
-    text = output_of("verify", "--check-evidence", log)
-    assert text.startswith(f"{log}: intact; newest entry 1, SHA-256 {digest}\nwarning: file-unchecked: note: ")
-    assert output_of("verify", "--check-evidence", log, "--anchor", digest) == text
+    text = run("verify", "--check-evidence", log).out
+    assert text.startswith(
+        f"{log}: not fully checked; newest entry 1, SHA-256 {digest}\nwarning: file-unchecked: note: "
+    )
+    assert run("verify", "--check-evidence", log, "--anchor", digest).out == text
     snap.write_bytes(b"y")
     ran = run("verify", "--check-evidence", log)
     assert (ran.status, ran.err) == (1, "")
@@ -349,11 +351,13 @@ def test_evidence_is_recorded_and_checked(made: Any, tmp_path: Path) -> None:
 
 
 @pytest.mark.essential
-def test_fail_on_reveals_a_source_that_the_evidence_check_cannot_read_again(tmp_path: Path) -> None:
+def test_evidence_with_a_source_that_cannot_be_read_again_does_not_pass(tmp_path: Path) -> None:
     log = tmp_path / "evidence.jsonl"
     assert run("verify", "-", "--evidence", log, stdin=path_of("v2.0.5/monday").read_bytes()).status == 0
     ran = run("verify", "--check-evidence", log)
-    assert (ran.status, "warning: file-unchecked: " in ran.out) == (0, True)
+    assert (ran.status, "warning: file-unchecked: " in ran.out, "--fail-on error" in ran.err) == (2, True, True)
+    ran = run("verify", "--check-evidence", log, "--fail-on", "error", "--json")
+    assert (ran.status, json.loads(ran.out)["intact"]) == (0, False)
     assert run("verify", "--check-evidence", log, "--fail-on", "warning").status == 1
 
 

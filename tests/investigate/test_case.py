@@ -130,7 +130,8 @@ def test_a_case_keeps_the_hash_that_each_entry_was_made_from(tmp_path: Path, evi
     for day in ("monday", "monday", "friday"):
         shutil.copy(path_of(f"v2.0.5/{day}"), evidence)
         hashes.append(digest(evidence.read_bytes()))
-        assert run("case", case.path, evidence, "namespaces", "default").status == 0  # as every night
+        assert run("case", case.path, evidence, "namespaces", "default").status == (day == "friday")
+    assert case.altered() == [str(evidence)]
     assert statuses(case) == [(hashes[0], "replaced", "1, 2"), (hashes[2], "unchanged", "3")]
     assert case.to_text().splitlines()[1::2] == [f"   {evidence} (replaced since this entry)"] * 2 + [f"   {evidence}"]
     assert case.to_html().count("(replaced since this entry)") == 2
@@ -140,6 +141,23 @@ def test_a_case_keeps_the_hash_that_each_entry_was_made_from(tmp_path: Path, evi
     assert run("case", case.path).status == 1
     evidence.unlink()
     assert statuses(case)[1] == (hashes[2], "missing", "3")
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Symbolic links need a privilege on Windows")
+@pytest.mark.parametrize("is_format_1", [False, True])
+def test_a_link_can_move_on_while_its_earlier_target_stays(tmp_path: Path, evidence: Path, is_format_1: bool) -> None:
+    case, link = snapkit.Case(tmp_path / "case.jsonl"), evidence.with_name("latest.snap")
+    link.symlink_to(evidence)
+    case.mark(Mark("x", {}, [Examined(str(link), "")]))
+    if is_format_1:
+        [entry] = case.entries
+        entry["snapshots"][0]["path"] = str(link)
+        case.path.write_bytes(canonical(entry | {"schema": "snapkit.case/1"}))
+    link.unlink()
+    link.symlink_to(shutil.copy(path_of("v2.0.5/friday"), evidence.with_name("friday.snap")))
+    assert case.altered() == []
+    evidence.unlink()
+    assert case.altered() == [str(link if is_format_1 else evidence)]
 
 
 @pytest.mark.essential

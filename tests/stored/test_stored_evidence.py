@@ -7,9 +7,11 @@ from pathlib import Path
 import pandas as pd
 import pytest
 
+import snapkit
 from snapkit.analysis.log import audit as log_audit
 from snapkit.checks import evidence
 from snapkit.investigate.case import Case
+from tests._internal.raftlog.disks import unpacked
 from tests.cli import output_of, run
 
 from .stored_files import HERE, entries_of, unpack, written_by
@@ -79,6 +81,8 @@ def test_signed_evidence_says_how_to_check_the_signatures():
     [problem] = evidence.check("signed")[0]
     assert (problem.kind, problem.severity) == ("signature-unchecked", "warning")
     assert "--public-key" in problem.message
+    ran = run("verify", "--check-evidence", "signed")
+    assert (ran.status, ran.out.startswith("signed: not fully checked")) == (2, True)
     evidence.record([], "signed", arguments={}, now=datetime.now(UTC))
     assert (kinds("signed"), evidence.check("signed")[1].number) == (["signature-unchecked"], 2)
 
@@ -163,3 +167,17 @@ def test_the_evidence_the_case_and_the_audit_log_of_one_investigation_go_on(monk
     assert Path("audit.jsonl").read_bytes() == before
     writes, gaps = log_audit.read("audit.jsonl")
     assert (len(writes), gaps) == (sum(line["kind"] == "write" for line in entries_of("audit.jsonl")), [])
+
+    output_of("verify", "--evidence", "evidence.jsonl", "backups/monday.snap")
+    assert "intact; newest entry 2" in output_of("verify", "--check-evidence", "evidence.jsonl")
+    earlier = entries_of("case.jsonl")
+    Case("case.jsonl").note("One more")
+    assert Case("case.jsonl").entries[:-1] == earlier
+
+    new_server = unpacked("1.7.7", Path("new"))
+    for server in (new_server, "server", new_server):
+        assert run("log", server, "--append", "audit.jsonl").status == 0
+    assert Path("audit.jsonl").read_bytes().startswith(before)
+    continued, gaps = log_audit.read("audit.jsonl")
+    with snapkit.open_log(new_server) as log:
+        assert (list(continued["Time"]), gaps) == ([*writes["Time"], *log.writes["Time"]], [])
