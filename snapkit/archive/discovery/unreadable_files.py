@@ -21,13 +21,13 @@ class BackupNames:
     def __init__(self, paths: Iterable[str]) -> None:
         self._paths = set(paths)
         # A script may begin to encrypt its files.
-        self._shapes = {shape_of(_strip_encrypted_suffix(path)) for path in self._paths}
+        self._shapes = set(map(_shape_without_suffixes, self._paths))
         self._directories = {path.rpartition("/")[0] for path in self._paths}
         self._names = {path.rpartition("/")[2] for path in self._paths}
 
     def is_of_same_script(self, path: str) -> bool:
         """Whether a file is named like a further backup."""
-        return shape_of(_strip_encrypted_suffix(path)) in self._shapes and not self._is_encrypted_copy(path)
+        return _shape_without_suffixes(path) in self._shapes and not self._is_encrypted_copy(path)
 
     def may_be_backup(self, path: str) -> bool:
         """Whether a file may be a further backup of Nomad, unlike `nomad-backup.log` or `vault-1.snap.age`."""
@@ -53,6 +53,11 @@ class BackupNames:
         """Whether a file only adds a suffix to a backup. Without a date, as in `latest.snap.age`, it can be newer."""
         has_date = re.search(r"\d{4}", path.rpartition("/")[2]) is not None
         return has_date and _strip_encrypted_suffix(path) != path and _strip_encrypted_suffix(path) in self._paths
+
+
+def _shape_without_suffixes(path: str) -> str:
+    """Return the same shape for `1109.snap`, `1110.snap.age` and `1111.age`."""
+    return shape_of(_strip_encrypted_suffix(path)).removesuffix(".snap")
 
 
 def _strip_encrypted_suffix(path: str) -> str:

@@ -176,13 +176,14 @@ def _mark_found_by(file: Location) -> Location:
     return replace(file, found_by="suffix" if has_backup_suffix(file.path) else "content")
 
 
+def canonical_path(source: str) -> str:
+    """Return a source in the form of `Location.path`."""
+    return _remote_path(source) if "://" in source else _shown_absolute_path(source)
+
+
 def is_named(path: str, sources: Sequence[str]) -> bool:
     """Whether a source is this file itself, and not a directory or a pattern that has it."""
-    for source in sources:
-        absolute = _remote_path(source) if "://" in source else _shown_absolute_path(source)
-        if absolute == path:
-            return True
-    return False
+    return path in map(canonical_path, sources)
 
 
 def covers(sources: Sequence[str], path: str) -> bool:
@@ -193,7 +194,7 @@ def covers(sources: Sequence[str], path: str) -> bool:
         path = _remote_path(path)  # earlier releases stored the alias of a single file
     flags = re.IGNORECASE if WINDOWS and "://" not in path else re.NOFLAG
     for source in sources:
-        absolute = _remote_path(source) if "://" in source else _shown_absolute_path(source)
+        absolute = canonical_path(source)
         for pattern in (absolute, glob.escape(absolute)):  # A directory can have the name `prod [old]`.
             if re.match(glob_translate(pattern), path, flags):
                 return True
