@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
-from pathlib import PurePosixPath
+from pathlib import Path, PurePosixPath
 from typing import IO, TYPE_CHECKING, Any, cast
 
 from snapkit import archive
@@ -339,6 +339,12 @@ def describe_content(head: bytes) -> str:
 
 
 # -- files to write
+
+
+def local_path(target: str) -> Path | None:
+    """Return the path of a destination. None for standard output and for remote storage."""
+    is_url = target.find("://") > 1 and not target.startswith("file://")  # `C://` is a drive.
+    return None if is_url or target == "-" else Path(target.removeprefix("file://"))
 
 
 @contextmanager

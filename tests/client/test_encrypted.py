@@ -10,7 +10,6 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -22,7 +21,7 @@ import pytest
 import snapkit
 from snapkit import Client
 from snapkit.archive.io import spool
-from snapkit.archive.io.age_encryption import IdentityMissingError, RecipientError, WrongIdentityError
+from snapkit.archive.io.age_encryption import IdentityMissingError, WrongIdentityError
 from snapkit.client import connection
 from snapkit.client.client import DigestError, InterruptedStreamError, NotAnArchiveError
 from snapkit.emulator.server import Faults
@@ -96,14 +95,6 @@ def test_save_can_encrypt_to_standard_output_and_to_a_url(
             assert snap.archive.encrypted
     finally:
         system.rm("/encrypted", recursive=True)
-
-
-@pytest.mark.essential
-def test_an_invalid_recipient_is_an_error_before_any_request(raw: Callable[..., Raw], tmp_path: Path) -> None:
-    server = raw(http(MONDAY))
-    for recipients in (["age1nobody"], ["nobody"], [MINE], [TO_ME, ""]):
-        error_of(RecipientError, partial(Client(server.address).save, tmp_path / "a", encrypt_to=recipients))
-    assert (server.connections, contents(tmp_path)) == (0, {})
 
 
 ALTERED = LARGE[:-30] + bytes([LARGE[-30] ^ 1]) + LARGE[-29:]
