@@ -64,6 +64,10 @@ class Inventory:
         known = self.known.backups
         return [known[path] for path in sorted(known) if path in self.by_path or covers(self._sources, path)]
 
+    def is_archived(self, backup: Backup) -> bool:
+        """Whether a backup is listed, and in an archive storage class."""
+        return backup.path in self.by_path and self.by_path[backup.path].archived
+
     def load(self, store: Store, access: BackupAccess, verified: Iterable[Backup] = ()) -> None:
         """Load the store's metadata, and list the files. `verified` are backups that were read without being stored.
 

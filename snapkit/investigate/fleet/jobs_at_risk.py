@@ -24,7 +24,6 @@ from snapkit.investigate.fleet.backup_reader import no_progress
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.cluster_backups import Cluster
 from snapkit.investigate.fleet.nightly_check_output import LISTED
-from snapkit.investigate.fleet.unread_backups import is_archived
 from snapkit.snapshot.opening import open_snapshot
 from snapkit.version import __version__
 
@@ -52,7 +51,7 @@ def find_risks(catalog: Catalog, clusters: Sequence[Cluster]) -> Risks:
         if good is None or good.copy:
             continue
         if good.sha256 not in by_hash:
-            if catalog.errors or is_archived(good, catalog):  # the result reports both
+            if catalog.errors or catalog._inventory.is_archived(good):  # the result reports both
                 continue
             try:
                 by_hash[good.sha256] = _read(catalog.location(good))

@@ -23,7 +23,7 @@ EXAMPLES = 24  # of the newest scheduled backups, with which a rare name is comp
 SAME_TIME = timedelta(minutes=2)  # by which the runs of a schedule differ
 _DAY = timedelta(days=1)
 _OCCASION = frozenset(["before", "after"])
-_SUFFIXES = frozenset(["snap", "age", "gz"])
+_SUFFIXES = frozenset(["snap", "age", "gz", "unencrypted"])
 _WORD = re.compile(r"keep|hold|manual|upgrade|archive|weekly|monthly|yearly|do.?not.?delete")
 _DATE_OR_ID = re.compile(r"\d{3}|\d\d\D\d\d\D\d\d|[0-9a-f]{7}")
 

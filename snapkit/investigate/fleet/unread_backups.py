@@ -1,44 +1,35 @@
-"""Decides which unread backups make a check incomplete, and which need not be read."""
+"""Decides which unread backups make a check or a query incomplete, and which need not be read."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from contextlib import suppress
 
+from snapkit.archive.discovery.find_backups import why_not_checked
+from snapkit.archive.discovery.unreadable_files import BackupNames
+from snapkit.errors import SourceError
 from snapkit.investigate.fleet.backup_metadata import Backup
-from snapkit.investigate.fleet.catalog import Catalog
-from snapkit.investigate.fleet.cluster_backups import Cluster
-from snapkit.investigate.fleet.nightly_check_output import LISTED
+from snapkit.investigate.fleet.inventory import Inventory
 
 
-def read_errors(clusters: Sequence[Cluster], catalog: Catalog) -> list[str]:
-    """Return an error for each backup that should have been read."""
-    errors = []
-    for cluster in clusters:
-        errors += [backup.error for backup in _unread_backups(cluster, catalog)]
-    if len(errors) > LISTED:
-        return [*errors[:LISTED], f"{len(errors) - LISTED:,} more files could not be read."]
-    return errors
+def unchecked_backups(inventory: Inventory) -> list[Backup]:
+    """Return the backups that should have been read, but were not."""
+    extra = extra_files(inventory)
+    return [each for each in _unread(inventory) if each.path not in extra and not inventory.is_archived(each)]
 
 
-def _unread_backups(cluster: Cluster, catalog: Catalog) -> list[Backup]:
-    """Return the backups that should have been read. Some need not be, if the cluster has a good backup."""
-    unread = [backup for backup in cluster.listed if backup.verdict == "unread"]
-    if cluster.newest_good is None:
-        return unread
-    return [backup for backup in unread if not is_archived(backup, catalog) and not is_extra(backup, catalog)]
+def extra_files(inventory: Inventory) -> set[str]:
+    """Return the paths of the unread files that need no check, such as a GnuPG copy or `nomad-keystore.tar.age`."""
+    names = BackupNames(backup.path for backup in inventory.backups if backup.verdict != "unread")
+    extra = set()
+    for backup in _unread(inventory):
+        file, header = inventory.by_path.get(backup.path), inventory.found.headers.get(backup.path)
+        if file is None or file.found_by != "content" or header is None or header.kind != "opaque":
+            continue
+        with suppress(SourceError):  # It can't be read at all.
+            if not names.may_be_backup(file.path) or why_not_checked(file):
+                extra.add(file.path)
+    return extra
 
 
-def is_archived(backup: Backup, catalog: Catalog) -> bool:
-    """Whether a backup is listed, and in an archive storage class."""
-    try:
-        return catalog.location(backup).archived
-    except KeyError:  # it was deleted, or the listing failed
-        return False
-
-
-def is_extra(backup: Backup, catalog: Catalog) -> bool:
-    """Whether a file that can't be read only looks like a backup, such as a copy that is encrypted with GnuPG."""
-    header = catalog._inventory.found.headers.get(backup.path)
-    if header is None or header.kind != "opaque" or backup.path not in catalog._inventory.by_path:
-        return False
-    return catalog.location(backup).found_by == "content"
+def _unread(inventory: Inventory) -> list[Backup]:
+    return [backup for backup in inventory.backups if backup.verdict == "unread" and not backup.gone]
