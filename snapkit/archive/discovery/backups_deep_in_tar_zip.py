@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import bz2
+import io
 import lzma
 import re
 import zipfile
@@ -10,6 +11,7 @@ import zlib
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import IO, Any
 
@@ -21,7 +23,9 @@ from snapkit.archive.io.object_storage import file_system
 from snapkit.archive.io.spool import Spool
 from snapkit.archive.model import ARCHIVE_BEGIN, BLOCK, CHUNK, GZIP_MAGIC, MAX_BUNDLE_MEMBERS, MAX_LAYERS
 from snapkit.archive.source import PeekedStream
-from snapkit.archive.wrappers.sniffing import HEAD, Header, bytes_needed, sniff
+from snapkit.archive.wrappers.plain_snapshots import TAR_MAGIC
+from snapkit.archive.wrappers.sniffing import HEAD, Header, sniff, sniff_stream
+from snapkit.archive.wrappers.text_layers import text_layer
 from snapkit.archive.wrappers.unwrapping import DECOMPRESSORS, ZIP_ERRORS, open_member
 from snapkit.errors import LimitError, SnapshotError, SourceError
 
@@ -38,8 +42,7 @@ def search_bundle(file: Location, header: Header, *, to_the_end: bool = False) -
     to_the_end = to_the_end or _SUGGESTIVE_FILE.search(file.path.rpartition("/")[2]) is not None
     try:
         with ExitStack() as stack:
-            for start in _member_starts(file, stack, to_the_end):
-                member = _sniff_member(start, file)
+            for member in _member_headers(file, stack, to_the_end):
                 if member.kind == "nomad":
                     return replace(member, is_age=header.is_age, is_archive=True, is_behind_others=True)
     except LimitError:
@@ -51,26 +54,20 @@ def search_bundle(file: Location, header: Header, *, to_the_end: bool = False) -
     return header
 
 
-def _sniff_member(start: bytes, file: Location) -> Header:
-    if ARCHIVE_BEGIN.match(start) or start.startswith(b"H4sI"):  # the second is gzip in base64
-        return sniff(start, file.access.identity)
-    return Header("other")
-
-
-def _member_starts(file: Location, stack: ExitStack, to_the_end: bool) -> Iterator[bytes]:
-    """Yield the beginning of each member. Raises LimitError where the search ends before the archive does."""
+def _member_headers(file: Location, stack: ExitStack, to_the_end: bool) -> Iterator[Header]:
+    """Yield the header of each member. Raises LimitError where the search ends before the archive does."""
     if file.head(BLOCK).startswith(b"PK\3\4"):
-        return _zip_starts(stack.enter_context(_open_seekable(file)))
+        return _zip_headers(stack.enter_context(_open_seekable(file)), file)
     stream, is_slow = _without_layers(file, stack)
     budget = QUICK_SEARCH_IF_SLOW if is_slow else QUICK_SEARCH
     if stream.head.startswith(b"PK\3\4"):  # its directory is at the end, and decrypted content stays in memory
         max_size = max(budget, file.size or 0) if to_the_end else budget
         copy = Spool(max_size, spills=False)
-        return _zip_starts(stack.enter_context(copy.fill(stream.chunks())).open())
+        return _zip_headers(stack.enter_context(copy.fill(stream.chunks())).open(), file)
     chunks = stream.chunks(CHUNK)
     if stream.head.startswith(GZIP_MAGIC):
         chunks = Inflater(stream.chunks(), file.access.limits).chunks()
-    return _tar_starts(chunks, file, budget, to_the_end)
+    return _tar_headers(chunks, file, budget, to_the_end)
 
 
 def _open_seekable(file: Location) -> Any:
@@ -81,39 +78,39 @@ def _open_seekable(file: Location) -> Any:
         return system.open(path, "rb", block_size=HEAD)
 
 
-def _zip_starts(stream: IO[bytes]) -> Iterator[bytes]:
+def _zip_headers(stream: IO[bytes], file: Location) -> Iterator[Header]:
     with zipfile.ZipFile(stream) as archive:
         members = archive.infolist()
         for member in members[:MAX_BUNDLE_MEMBERS]:
-            start = b""
+            header = Header("other")
             with suppress(*_DAMAGE), open_member(archive, member) as content:
-                start = content.read(BLOCK)
-                if ARCHIVE_BEGIN.match(start) or start.startswith(b"H4sI"):
-                    start += content.read(bytes_needed(start))
-            yield start
+                header = sniff_stream(content, file.access.identity)
+            yield header
     if len(members) > MAX_BUNDLE_MEMBERS:
         raise LimitError(f"The zip file has more than {MAX_BUNDLE_MEMBERS:,} members.")
 
 
-def _tar_starts(chunks: Iterator[bytes], file: Location, budget: int, to_the_end: bool) -> Iterator[bytes]:
+def _tar_headers(chunks: Iterator[bytes], file: Location, budget: int, to_the_end: bool) -> Iterator[Header]:
     tar = TarReader(chunks, file.access.limits, is_bundle=True)
     for name, size, content in tar.members():
         to_the_end = to_the_end or _SUGGESTIVE_MEMBER.search(name.rpartition("/")[2]) is not None
         end = tar.offset + size
-        start = b""
-        for chunk in content:
-            start += chunk
-            if len(start) >= bytes_needed(start):
-                break
-        yield start[: bytes_needed(start)]
+        yield sniff(partial(_read_start, content, bytearray()), file.access.identity)
         if end > file.access.limits.total or (end > budget and not to_the_end):
             raise LimitError(f"The archive has no snapshot in its first {budget:,} bytes.")
         for _ in content:
             pass
 
 
+def _read_start(chunks: Iterator[memoryview], start: bytearray, size: int) -> bytes:
+    """Return the first bytes of a member. `start` keeps those that were read so far."""
+    while len(start) < size and (chunk := next(chunks, None)) is not None:
+        start += chunk
+    return bytes(start[:size])
+
+
 def _without_layers(file: Location, stack: ExitStack) -> tuple[PeekedStream, bool]:
-    """Return a file without its encryption and its compression other than gzip, and whether it is slow to read."""
+    """Return a file without its wrappers other than gzip, and whether it is slow to read."""
     stream = PeekedStream(stack.enter_context(file.stream()))
     is_slow = file.remote
     for _ in range(MAX_LAYERS):
@@ -126,14 +123,18 @@ def _without_layers(file: Location, stack: ExitStack) -> tuple[PeekedStream, boo
 
 
 def _open_layer(stream: PeekedStream, file: Location, stack: ExitStack) -> Any:
-    """Return the content of one layer of encryption or compression. None if the stream has no such layer."""
+    """Return the content of one layer of encryption, compression or text. None if the stream has no such layer."""
     raw: Any = _Reader(stream)
     if age_encryption.is_encrypted(stream.head):
         return stack.enter_context(age_encryption.decrypted(raw, stream.head, file.access.identity))
     for magic, (_, open_) in DECOMPRESSORS.items():
         if stream.head.startswith(magic):
             return open_(raw)
-    return None
+    if ARCHIVE_BEGIN.match(stream.head) or stream.head[TAR_MAGIC] == b"ustar":
+        return None
+    text = stack.enter_context(Spool(QUICK_SEARCH, spills=False).fill(stream.chunks()))
+    layer = text_layer(text.bytes)
+    return None if layer is None else io.BytesIO(b"".join(layer.chunks))
 
 
 class _Reader:

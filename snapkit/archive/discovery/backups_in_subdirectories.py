@@ -15,7 +15,7 @@ from snapkit.archive.discovery.unreadable_files import SNAPSHOT_SUFFIX
 from snapkit.archive.io.globbing import is_skipped
 from snapkit.archive.io.object_storage import describe, fresh_listings
 from snapkit.archive.model import META, STATE
-from snapkit.archive.wrappers.sniffing import HEAD, Header, bytes_needed, is_doubtful, sniff
+from snapkit.archive.wrappers.sniffing import Header, is_doubtful, sniff_stream
 from snapkit.errors import SourceError
 
 MAX_ENTRIES = 500  # files and directories in a search for a note. It must take less time than starting snapkit
@@ -109,8 +109,7 @@ def _is_named_like_backup(path: str) -> bool:
 def _header_of(path: str) -> Header:
     try:
         with open_regular(Path(path), follow_links=True) as file:
-            head = file.read(HEAD)
-            return sniff(head + file.read(bytes_needed(head) - HEAD))
+            return sniff_stream(file)
     except (OSError, SourceError):
         return Header("opaque")
 

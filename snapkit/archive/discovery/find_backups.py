@@ -25,9 +25,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from snapkit._internal.frozen_states import Save, outdated_paths
+from snapkit._internal.future_backups import corrected_times
 from snapkit._internal.remedies import remedy
 from snapkit._internal.shortening import listed_names
 from snapkit._internal.time_units import SECOND
@@ -42,13 +43,13 @@ from snapkit.archive.model import BLOCK, STATE, created_milliseconds, created_ti
 from snapkit.archive.raft_snapshots import newest_copy
 from snapkit.archive.safety_snapshots import safety_snapshots
 from snapkit.archive.wrappers.not_a_snapshot import foreign_encryption
-from snapkit.archive.wrappers.sniffing import HEAD, Header, bytes_needed, sniff
+from snapkit.archive.wrappers.sniffing import Header, sniff
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 
 PARALLEL_REQUESTS = 16
 _TIME_OF_FETCH = re.compile(r"-(\d{8}T\d{6})Z-[^/]*$")
 #: Nomad, browsers and other tools rename such a file when it is complete.
-_UNFINISHED = (
+UNFINISHED = (
     *(".tmp", ".temp", ".part", ".partial", ".filepart"),
     *(".crdownload", ".download", ".opdownload", "_.gstmp", ".aria2"),
 )
@@ -138,14 +139,17 @@ class Found:
 
     def saves(self, files: Sequence[Location]) -> list[Save]:
         """Return which state each file has, if its header shows that."""
-        saves = []
-        for file in files:
-            meta = self.headers[file.path].meta
-            time = created_milliseconds(str(meta.get("ID", "")))
-            servers = frozenset(str(server.get("ID")) for server in meta.get("Configuration", {}).get("Servers") or ())
-            if time and meta.get("Index"):
-                saves.append(Save(file.path, servers, time, meta["Index"], meta.get("Term")))
-        return saves
+        return saves_of({file.path: self.headers[file.path].meta for file in files})
+
+    def newest_first(self, files: Sequence[Location]) -> list[Location]:
+        """Sort backups by their time, and then by their index. One that is misdated gets the place of its index."""
+        corrected = corrected_times(self.saves(files))
+
+        def sort_key(file: Location) -> tuple[float, int]:
+            milliseconds = corrected.get(file.path) or self.time_of(file).timestamp() * 1000
+            return milliseconds, self.headers[file.path].meta.get("Index", 0)
+
+        return sorted(files, key=sort_key, reverse=True)
 
     def time_of(self, file: Location) -> datetime:
         """Return when a backup was taken. Without a header, the time in its name, or else when it was modified."""
@@ -154,6 +158,23 @@ class Found:
             with suppress(ValueError):
                 taken = datetime.fromisoformat(f"{named[1]}.999Z")  # In doubt, it is the newer one.
         return taken or datetime.fromtimestamp((file.modified or 0) / SECOND, UTC)
+
+
+def saves_of(metas: Mapping[str, Mapping[str, Any]]) -> list[Save]:
+    """Return which state each file has, if its meta.json shows that. `metas` has these by path."""
+    saves = []
+    for path, meta in metas.items():
+        time = created_milliseconds(str(meta.get("ID", "")))
+        servers = frozenset(str(server.get("ID")) for server in meta.get("Configuration", {}).get("Servers") or ())
+        if time and meta.get("Index"):
+            saves.append(Save(path, servers, time, meta["Index"], meta.get("Term")))
+    return saves
+
+
+def sort_times(metas: Mapping[str, Mapping[str, Any]]) -> dict[str, int]:
+    """Return the milliseconds by which backups are sorted, given their meta.json by path. 0 if there is no time."""
+    times = {path: created_milliseconds(str(meta.get("ID", ""))) for path, meta in metas.items()}
+    return times | corrected_times(saves_of(metas))
 
 
 def why_not_checked(file: Location) -> str:
@@ -271,7 +292,7 @@ def is_server_directory(folder: Path) -> bool:
 
 def _is_backup(file: Location, header: Header) -> bool:
     name = file.path.rpartition("/")[2].lower()
-    if header.kind in ("foreign", "unrelated") or name.endswith(_UNFINISHED):
+    if header.kind in ("foreign", "unrelated") or name.endswith(UNFINISHED):
         return False
     if header.kind == "nomad" or file.found_by == "suffix":
         return True
@@ -287,7 +308,7 @@ def _failed_saves(files: Sequence[Location], headers: Mapping[str, Header], good
     series = set(map(series_of, good))
     for file in files:
         header = headers[file.path]
-        if file.path.lower().endswith(_UNFINISHED):
+        if file.path.lower().endswith(UNFINISHED):
             continue
         if header.is_archive:  # On a client, the same script makes archives that never have a snapshot.
             if series_of(file.path) in series:
@@ -317,12 +338,9 @@ def _read_header(file: Location) -> Header:
     if file.archived:
         return Header("opaque")
     try:
-        head = file.head(HEAD)
-        if len(head) == HEAD and (needed := bytes_needed(head)) > HEAD:
-            head = file.head(needed)
+        header = sniff(file.head, file.access.identity)
     except SourceError:  # a full read reports the reason
         return Header("opaque")
-    header = sniff(head, file.access.identity)
     if header.is_archive and header.kind != "nomad":
         return search_bundle(file, header)
     return header

@@ -15,7 +15,6 @@ from snapkit.archive.format.targz import TarReader, go_header
 from snapkit.archive.io import age_encryption
 from snapkit.archive.io.spool import Spool
 from snapkit.archive.model import (
-    ARCHIVE_BEGIN,
     BLOCK,
     CHUNK,
     DEFAULT_LIMITS,
@@ -26,8 +25,8 @@ from snapkit.archive.model import (
     SUMS,
 )
 from snapkit.archive.wrappers.kinds_and_size_limit import Budget, OtherData, SeveralSaves, Unwrapped
-from snapkit.archive.wrappers.plain_snapshots import TAR_MAGIC, inflated, is_plain, time_taken
-from snapkit.archive.wrappers.sniffing import Header, bytes_needed, is_doubtful, sniff
+from snapkit.archive.wrappers.plain_snapshots import inflated, is_plain, time_taken
+from snapkit.archive.wrappers.sniffing import Header, is_doubtful, sniff_stream
 from snapkit.archive.wrappers.tar_zip_namesakes import failed_save_error, is_another_run
 from snapkit.errors import ArchiveError, SnapshotError
 
@@ -40,7 +39,8 @@ class _Members:
 
     files: dict[str, Spool] = field(default_factory=dict)  # those of an unpacked snapshot
     backups: list[Spool] = field(default_factory=list)
-    nested: list[Spool] = field(default_factory=list)  # archives and base64, which the next round unwraps
+    nested: list[Spool] = field(default_factory=list)  # those in a wrapper, which the next round removes
+    headers: dict[Spool, Header] = field(default_factory=dict)
     paths: dict[Spool, str] = field(default_factory=dict)  # of the members that may be a backup, or a failed save
     doubtful: list[Spool] = field(default_factory=list)  # the members that can have a state
     failed_save: ArchiveError | None = None
@@ -53,7 +53,8 @@ class _Members:
         if base.startswith("._") or base == ".DS_Store":
             return
         self.paths[file] = path
-        if self.failed_save is None and not _is_wrapper(head):  # base64 is text too
+        header = self.headers[file] = sniff_stream(file.open(), identity)
+        if self.failed_save is None and not header.is_packed:  # base64 is text too
             self.failed_save = failed_save_error(base, head)
         if not head:  # directories are empty
             return
@@ -65,14 +66,14 @@ class _Members:
             self.has_others = True
             file.close()
             return
-        if _is_doubtful(path, file, identity):
+        if is_doubtful(path, header):
             self.doubtful.append(file)
         if age_encryption.is_encrypted(head) or (head[:2] == GZIP_MAGIC and is_plain(head)):
             self.backups.append(file)
         elif head[:2] == GZIP_MAGIC:  # a dump, or a snapshot that was compressed again
             self.nested.append(file)
             self.has_gzip = True
-        elif _is_wrapper(head):
+        elif header.is_packed:
             self.nested.append(file)
         else:
             self.has_others = True
@@ -104,7 +105,7 @@ def choose_backup(
             if members.failed_save:
                 name = f"{name}. {members.failed_save.message.rstrip('.')}"
             return name, archive.derive(_as_archive(members.files))
-        headers = {file: _header_of(file, budget.identity) for file in (*members.backups, *members.nested)}
+        headers = {file: members.headers[file] for file in (*members.backups, *members.nested)}
         backups = _candidate_members(name, members, headers, budget.other_data)
         if not backups:
             return None
@@ -163,12 +164,6 @@ def _reject_data_directory(paths: Iterable[str]) -> None:
         raise ArchiveError(message, "", advice, check="archive.not-a-snapshot")
 
 
-def _is_doubtful(path: str, member: Spool, identity: age_encryption.Identity | None) -> bool:
-    head = member.open().read(BLOCK)
-    is_base64 = _is_wrapper(head) and not ARCHIVE_BEGIN.match(head)  # `sniff()` decodes only that of gzip
-    return is_base64 or is_doubtful(path, _header_of(member, identity))
-
-
 def _left_out(backups: list[Spool], paths: dict[Spool, str], headers: dict[Spool, Header]) -> list[str]:
     """Return the paths of a bundle's further saves: other snapshots in another wrapper, and failed saves.
 
@@ -201,11 +196,6 @@ def _is_gzipped_dump(member: Spool, kind: str) -> bool:
     return kind in ("text", "other") and member.open().read(len(GZIP_MAGIC)) == GZIP_MAGIC
 
 
-def _header_of(member: Spool, identity: age_encryption.Identity | None) -> Header:
-    size = bytes_needed(member.open().read(BLOCK))
-    return sniff(member.open().read(size), identity)
-
-
 def _is_of_other_product(member: Spool) -> bool:
     """Whether a member is a snapshot of Consul or Vault, which scripts archive together with Nomad's."""
     with suppress(SnapshotError):
@@ -214,14 +204,6 @@ def _is_of_other_product(member: Spool) -> bool:
             if name == STATE:
                 return other_product(start) is not None
     return False
-
-
-def _is_wrapper(head: bytes) -> bool:
-    """Whether a member is an archive or a compressed file, or one of these in base64."""
-    if ARCHIVE_BEGIN.match(head) or head[TAR_MAGIC] == b"ustar":
-        return True
-    text = head.replace(b"\0", b"").lstrip(b"\xef\xbb\xbf\xff\xfe")  # without UTF-16 and byte order marks
-    return re.match(rb"(-----BEGIN [A-Z ]+-----\s+)?(H4sI|UEsDB|/Td6WF|QlpoO|KLUv/|YWdlLW)", text) is not None
 
 
 def _as_archive(files: dict[str, Spool]) -> Iterator[bytes]:
