@@ -1,4 +1,4 @@
-"""The notes on snapshots that were just read: whether they are copies, and what else their sources have."""
+"""The notes on snapshots that were just read: their flaws, whether they are copies, and what else a source has."""
 
 from __future__ import annotations
 
@@ -7,15 +7,18 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from snapkit._internal.parameters import expand_home
-from snapkit._internal.source_notes import not_read, source_notes
+from snapkit._internal.shortening import listed_names
+from snapkit._internal.source_notes import not_read, source_notes, warn
 from snapkit.archive.copy_marks import is_redacted, lacks_records
-from snapkit.archive.model import Archive, Source
+from snapkit.archive.model import NOT_READ, Archive, ArchiveWarning, Source
 
 _REDACTED = (
     "a redacted copy: its secrets, and many other values, are made up. Answers can miss what was in templates, "
     "commands, variables and metadata, such as a cause or an attack."
 )
 _SALVAGED = "a salvaged copy: it may lack records. Jobs can look down, and objects can look absent."
+#: What only `verify()` looks for. It shows that another tool than Nomad has packed the archive.
+_OTHER_TOOL = ("archive.gzip-header", "archive.tar-format", "archive.tar-end", "archive.member-type")
 
 
 def note_on_copies(archives: Sequence[Archive]) -> str:
@@ -50,6 +53,26 @@ def note_copies(archives: Sequence[Archive]) -> None:
     if note := note_on_copies(archives):
         with source_notes() as notes:
             notes.show_copies([archive.source for archive in archives], note)
+
+
+def note_flaws(archives: Sequence[Archive]) -> None:
+    """Show what is unusual about files that could be read, such as a missing checksum, once for all that share it.
+
+    Compression is no flaw, and `note_rest()` names what was not read.
+    """
+    files: dict[str, list[str]] = {}
+    for archive in archives:
+        for warning in archive.warnings:
+            is_harmless = warning.is_packing or (warning.check in _OTHER_TOOL and not warning.refused)
+            if not (is_harmless or warning.leaves_out_saves or warning.check == NOT_READ):
+                files.setdefault(describe_warning(warning), []).append(archive.source)
+    for flaw, names in files.items():
+        warn(f"{listed_names(names)}: {flaw}")
+
+
+def describe_warning(warning: ArchiveWarning) -> str:
+    text = f"{warning.place}: {warning.message}" if warning.place else warning.message
+    return f"{text.rstrip('.')}; a server rejects this archive" if warning.refused else text
 
 
 def note_other_saves(file: str, reason: str) -> None:

@@ -9,7 +9,7 @@ from snapkit._internal.progress import phase, title_of
 from snapkit.cli.app import app
 from snapkit.cli.inputs import advise_salvage, source_of
 from snapkit.cli.options import File, Identity, Json
-from snapkit.cli.output import cell, note_warnings, print_json
+from snapkit.cli.output import cell, note, print_json
 from snapkit.cli.tables import draw
 from snapkit.errors import SnapshotError
 
@@ -24,8 +24,8 @@ def inspect(file: File, identity: Identity = None, json_: Json = False) -> None:
     --json has the same keys as `nomad operator snapshot inspect -json`.
     """
     from snapkit import archive
-    from snapkit._internal.schema.types import record_type, type_name
-    from snapkit.archive.archive_notes import note_copies, note_rest
+    from snapkit._internal.schema.types import BY_BYTE, record_type, type_name
+    from snapkit.archive.archive_notes import describe_warning, note_copies, note_flaws, note_rest
     from snapkit.archive.format.records import Framer
 
     framer = Framer()  # counts the records of state.bin, which archive.read() passes to it
@@ -36,6 +36,7 @@ def inspect(file: File, identity: Identity = None, json_: Json = False) -> None:
             framer.close()
         except SnapshotError as error:
             raise error.at(container.source) from error
+    note_flaws([container])
     note_copies([container])
     note_rest(source, container)
     tallies = sorted(framer.tallies.items(), key=lambda item: -item[1].bytes)
@@ -44,7 +45,10 @@ def inspect(file: File, identity: Identity = None, json_: Json = False) -> None:
         print_json({"Meta": dict(container.meta), "Stats": stats})
     else:
         _print_inspected(container, stats, [record_type(byte).table for byte, _ in tallies])
-    note_warnings(container, framer.tallies)
+    note(*(describe_warning(warning) for warning in container.warnings if warning.is_packing))
+    for byte in sorted(framer.tallies.keys() - BY_BYTE.keys()):
+        advice = "It is from Nomad Enterprise or a newer release. Its text is masked; --reveal shows it."
+        note(f"record type {type_name(byte)} is unknown. {advice}")
 
 
 def _print_inspected(container: Archive, stats: list[dict[str, Any]], tables: list[str]) -> None:
