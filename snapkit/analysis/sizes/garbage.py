@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pandas as pd
 
 from snapkit._internal.display.frames import TIME, typed_frame
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.analysis.sizes.garbage_rules import Thresholds, find_garbage
 from snapkit.errors import SnapshotError
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 __all__ = ["Thresholds", "by_table", "collectable"]
 
 
+@normalize_arguments
 def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thresholds | None = None) -> pd.DataFrame:
     """Return the records that garbage collection will remove if nothing changes, the earliest first.
 
