@@ -26,9 +26,9 @@ def parse_peers_file(text: str, protocol: int) -> list[RaftPeer]:
     Source: hashicorp/raft, peersjson.go and checkConfiguration().
     """
     try:
-        items, _ = json.JSONDecoder().raw_decode(text.lstrip(" \t\r\n"))
+        items, _ = json.JSONDecoder().raw_decode(text, len(text) - len(text.lstrip(" \t\r\n")))
     except (ValueError, RecursionError) as error:
-        raise ValueError("it begins with a byte order mark" if text[:1] == "\ufeff" else "it is not JSON") from error
+        raise ValueError(_why_not_json(text, error)) from error
     is_old = protocol < 3
     if not isinstance(items, list) or not all(isinstance(item, str if is_old else dict) for item in items):
         raise ValueError(f"it is not a list of {'addresses' if is_old else 'objects with id and address'}")
@@ -46,6 +46,22 @@ def parse_peers_file(text: str, protocol: int) -> list[RaftPeer]:
     if not any(peer.voter for peer in peers):
         raise ValueError("it has no voter")
     return peers
+
+
+def _why_not_json(text: str, error: ValueError | RecursionError) -> str:
+    if text.startswith("\ufeff"):
+        return "it begins with a byte order mark"
+    if "\0" in text[:4] and text.strip("\0"):
+        return "it is saved as UTF-16, and not as UTF-8"
+    if not isinstance(error, json.JSONDecodeError):
+        return "it is not JSON"
+    reason = error.msg
+    rest = text[error.pos :]
+    if rest.startswith(("#", "//", "/*")):
+        reason = "Comments are not allowed"
+    elif rest.startswith(("]", "}")) and text[: error.pos].rstrip().endswith(","):  # Python 3.13 says so itself.
+        reason = "Illegal trailing comma"
+    return f"it is not JSON ({reason}: line {error.lineno}, column {error.colno})"
 
 
 def with_new_addresses(peers: Sequence[RaftPeer], gossip: Mapping[str, Sequence[str]]) -> list[RaftPeer]:

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from snapkit._internal.files import atomic, open_regular
+from snapkit._internal.text_files import decode
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.restore.journal import Journal, JournalEntry, newest_restore
 from snapkit.restore.journal_steps import upload_steps
@@ -107,8 +108,12 @@ def read_list(path: Path) -> list[SavedDisk]:
         ).with_directory() from error
     if len(content) > MAX_SIZE:
         raise SnapshotError(f"The list of saved disks has more than {MAX_SIZE:,} bytes.", str(path))
+    try:
+        text = decode(content, "replace")
+    except ValueError as error:
+        raise SnapshotError(f"The list of saved disks is not text ({error}).", str(path)) from error
     disks = []
-    for number, line in enumerate(content.decode("utf-8-sig", errors="replace").splitlines(), 1):
+    for number, line in enumerate(text.splitlines(), 1):
         if not line.strip():
             continue
         fields = line.rstrip("\t").split("\t")
