@@ -225,6 +225,22 @@ def test_a_digest_is_checked(private: Callable[[str], Path]) -> None:
     assert findings_of(verify(path, digest="0" * 64), "error") == {("archive.digest", "")}
 
 
+@pytest.mark.essential
+@pytest.mark.parametrize("kind", ["URL", "stream"])
+def test_the_digest_of_a_source_that_is_read_only_once_is_checked(kind: str) -> None:
+    def errors(digest: str) -> set[tuple[str, str]]:
+        source = FRIDAY.as_uri() if kind == "URL" else io.BytesIO(FRIDAY.read_bytes())
+        return findings_of(verify(source, digest=digest), "error")
+
+    assert errors(hashlib.sha256(FRIDAY.read_bytes()).hexdigest()) == set()
+    assert errors("0" * 64) == {("archive.digest", "")}
+
+
+def test_a_file_is_not_copied_for_its_digest(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("snapkit.archive.source.Spool", None)
+    assert verify(FRIDAY, digest=hashlib.sha256(FRIDAY.read_bytes()).hexdigest()).ok
+
+
 def test_a_server_restores_no_bare_state_but_the_archive_that_snapkit_writes_of_it(tmp_path: Path) -> None:
     """Nomad 2.0.5 answers `gzip: invalid header` to the first, and restores the second."""
     with snapkit.open(FRIDAY) as friday:

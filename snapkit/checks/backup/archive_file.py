@@ -50,7 +50,7 @@ def meta_id(subject: CheckInput) -> Iterator[PlaceAndMessage]:
 @check("archive.digest")
 def digest(subject: CheckInput) -> Iterator[PlaceAndMessage]:
     if subject.expected_digest is not None and subject.digest != subject.expected_digest:
-        actual = "unknown, because it was not read from a file"
+        actual = "unknown, because the source is a directory"
         if subject.digest is not None:
             actual = subject.digest.hex()
         yield "", f"The SHA-256 of the file is {actual}. Expected: {subject.expected_digest.hex()}"
