@@ -6,16 +6,16 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from snapkit.archive.wrappers.sniffing import HEAD, is_doubtful, sniff
+from snapkit.archive.wrappers.sniffing import is_doubtful, sniff_stream
 from snapkit.errors import SnapshotError
 
 
 def refuse_backup(path: str | os.PathLike[str]) -> None:
     """Check that a file that is about to be replaced is no snapshot and no Raft log, also under another name."""
-    file, head = Path(path), b""
+    file, header = Path(path), None
     with suppress(OSError, ValueError):  # Writing reports that.
-        if file.is_file():
+        if file.is_file() and file.stat().st_size:
             with file.open("rb") as stream:
-                head = stream.read(HEAD)
-    if head and is_doubtful(file.name, sniff(head)):
+                header = sniff_stream(stream)
+    if header is not None and is_doubtful(file.name, header):
         raise SnapshotError("The output would overwrite a backup.", str(path), "Use another path.")
