@@ -145,6 +145,7 @@ def test_the_raft_log_confirms_times_and_authors(server: str) -> None:
     assert authors >= 4
 
 
+@pytest.mark.filterwarnings("ignore:The Raft log dates entry")  # The forged snapshots have a fixed time.
 def test_a_log_that_begins_later_does_not_hide_a_deletion() -> None:
     """The token may have been deleted before the log begins, although its table was last written to after that."""
     server = data_directory("v2.0.5-wal-short")  # its log begins at index 103
@@ -176,6 +177,7 @@ def test_a_creation_in_the_log_does_not_hide_an_earlier_deletion() -> None:
     assert "deleted" in frame[frame["Key"] == ("shop", "nomad/jobs/web")]["Action"].tolist()
 
 
+@pytest.mark.filterwarnings("ignore:The Raft log dates entry")  # The forged snapshots have a fixed time.
 def test_a_raft_log_does_not_hide_new_and_changed_nodes() -> None:
     """Nodes register themselves, so the log has no write of people for it. What people did to a node is listed once."""
     with snapkit.open_log(data_directory("v2.0.5")) as log:

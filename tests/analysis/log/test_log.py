@@ -173,7 +173,8 @@ def test_what_snapshots_show_is_kept_if_the_log_lacks_its_entry() -> None:
     days = [snapshot_path("v2.0.5", day) for day in ("tuesday", "wednesday")]
     entries = read_entries(data_directory("v2.0.5"))
     damaged = replace(entries, entries=tuple(entry for entry in entries.entries if entry.index != 157))
-    done = snapkit.actions(*days, log=Log(damaged, []))
+    with pytest.warns(UserWarning, match="157 are missing"):
+        done = snapkit.actions(*days, log=Log(damaged, []))
     assert done[done["Index"] == 157]["Key"].tolist() == [("anonymous",)]
 
 

@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit._internal.raftlog.entries import read_entries
+from snapkit._internal.raftlog.entries import find_log, read_entries
 from snapkit._internal.source_notes import SeriesWarning
 from tests._internal.raftlog.disks import PAGE, Pages, damaged_disk, overwrite, raft_db, unpacked, zeroed
+from tests._internal.raftlog.servers import data_directory
 from tests.cli import run
 from tests.conftest import DATA
 
@@ -84,3 +85,11 @@ def test_the_loss_of_any_page_with_entries_counts(tmp_path, disk):
         zeroed(lambda _, page=page: page)(tmp_path)
         log = read_entries(file)
         assert (len(log.entries) < count, "lost" in log.loss) == (True, True), page
+
+
+@pytest.mark.parametrize("offset", [40, 20_000])
+def test_damage_at_the_beginning_or_in_the_middle_of_a_wal_counts(tmp_path, offset):
+    wal = shutil.copytree(find_log(data_directory("v2.0.5-wal")), tmp_path / "wal")
+    assert read_entries(wal).loss == ""
+    overwrite(min(wal.glob("*.wal")), offset, b"damage")
+    assert "lost" in read_entries(wal).loss
