@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import pytest
 
 import snapkit
-from snapkit._internal.typed_times import timestamp_of
+from snapkit._internal.typed_timestamps import timestamp_of
 from snapkit.analysis import log, timeline
 from snapkit.analysis.sizes.garbage import collectable
 from snapkit.errors import SnapshotError
@@ -67,3 +67,10 @@ CALLS = {
 def test_no_function_guesses_the_month(name):
     with snapkit.open(FRIDAY) as snapshot, pytest.raises(SnapshotError, match="Invalid time '05/01/2027'"):
         CALLS[name](snapshot, "05/01/2027")
+
+
+@pytest.mark.essential
+def test_now_can_be_text_but_no_number():
+    assert snapkit.verify(FRIDAY, now="2030-01-13") == snapkit.verify(FRIDAY, now=datetime(2030, 1, 13, tzinfo=UTC))
+    with pytest.raises(SnapshotError, match="Invalid time 20300113"):
+        snapkit.verify(FRIDAY, now=20300113)

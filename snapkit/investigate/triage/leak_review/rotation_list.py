@@ -16,6 +16,7 @@ import pandas as pd
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.text import counted
+from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.credentials import mask_credentials, names_credential
 from snapkit.analysis.access.holders import Holders
 from snapkit.analysis.access.rotation import Secret, exposed, text_fields, unseen_jobs
@@ -57,6 +58,8 @@ class Rotation(NamedTuple):
         return [*of_lock_out, *self.others]
 
 
+@normalize_arguments
+@normalize_arguments
 def rotation_list(
     *snapshots: Snapshots, log: LogSource | None = None, token: str | None = None, now: datetime | None = None
 ) -> pd.DataFrame:
