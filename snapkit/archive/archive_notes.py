@@ -19,6 +19,7 @@ _REDACTED = (
 _SALVAGED = "a salvaged copy: it may lack records. Jobs can look down, and objects can look absent."
 #: What only `verify()` looks for. It shows that another tool than Nomad has packed the archive.
 _OTHER_TOOL = ("archive.gzip-header", "archive.tar-format", "archive.tar-end", "archive.member-type")
+_OF_OTHER_FILE = ("archive.raft-log", "archive.unfinished-copy")  # Their place is a path in the data directory.
 
 
 def note_on_copies(archives: Sequence[Archive]) -> str:
@@ -65,9 +66,11 @@ def note_flaws(archives: Sequence[Archive]) -> None:
         for warning in archive.warnings:
             is_harmless = warning.is_packing or (warning.check in _OTHER_TOOL and not warning.refused)
             if not (is_harmless or warning.leaves_out_saves or warning.check == NOT_READ):
-                files.setdefault(describe_warning(warning), []).append(archive.source)
+                names = files.setdefault(describe_warning(warning), [])
+                if warning.check not in _OF_OTHER_FILE:
+                    names.append(archive.source)
     for flaw, names in files.items():
-        warn(f"{listed_names(names)}: {flaw}")
+        warn(f"{listed_names(names)}: {flaw}" if names else flaw)
 
 
 def describe_warning(warning: ArchiveWarning) -> str:

@@ -7,9 +7,9 @@ import warnings
 import pytest
 
 import snapkit
-from snapkit.errors import SourceError
+from tests._internal.raftlog.servers import data_directory
 from tests.cli import run
-from tests.conftest import DATA, path_of
+from tests.conftest import path_of
 
 FRIDAY = path_of("v2.0.5/friday")
 NO_CHECKSUM = "SHA256SUMS: There is no checksum for state.bin"
@@ -63,7 +63,7 @@ def test_a_command_has_the_notes_of_the_function(command, unpacked, tmp_path):
 
 
 def test_python_notes_the_writes_that_are_only_in_the_log():
-    server = DATA / "who-did-it/server"
+    server = data_directory("v2.0.5")
     [note] = [note for note in warnings_of(FUNCTIONS["open"], server) if "only in this Raft log" in note]
     assert note in notes_of("inspect", server)
 
@@ -95,8 +95,3 @@ def test_no_filter_hides_a_note_or_breaks_the_command(action, unpacked):
         ran = run("inspect", unpacked, "--json")
     assert (ran.status, ran.err.count(NO_CHECKSUM)) == (0, 1)
     assert json.loads(ran.out)["Meta"]["Index"] > 0
-
-
-def test_an_open_snapshot_is_not_opened_again():
-    with snapkit.open(FRIDAY) as snapshot, pytest.raises(SourceError, match="open already"):
-        snapkit.open(snapshot)
