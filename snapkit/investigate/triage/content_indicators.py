@@ -32,6 +32,7 @@ _COPIED = (
     *_SOURCES, "secret-path", "host-path", "host-network", "safeguard-off", "permissive-setting", "capability",
     "file-deletion",
 )  # fmt: skip
+_WITH_CONTENT = (Verb.REGISTERED, Verb.DISPATCHED, Verb.LAUNCHED, Verb.RESTORED)  # actions that can add content
 _RAW_EXEC = Indicator("host-driver", value=public("raw_exec"))
 _DOCKER_HUB = Indicator("host", value=public("docker.io"))
 
@@ -64,7 +65,7 @@ class NewContent:
             namespace, name = action.key
             job = namespace, job_of_run(str(name))
             # A scaling or stop action can be the only remaining record of a job's history.
-            if action.action not in (Verb.REGISTERED, Verb.DISPATCHED) and job in last:
+            if action.action not in _WITH_CONTENT and job in last:
                 continue
             is_new_job = (job not in last or is_first_version(action)) and job not in self._cluster.initial("jobs")
             if is_first_version(action):  # It shares only its name with a purged job.

@@ -10,7 +10,7 @@ from itertools import pairwise
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.discarded_backups import KeptSeries, describe_discarded, discarded
+from snapkit.analysis.actions.discarded_backups import KeptSeries, discarded
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.action_list_types import Trail
 from snapkit.investigate.triage.findings import TriageFinding
@@ -22,9 +22,9 @@ from snapkit.snapshot.series_arguments import warn
 
 
 def left_out_findings(series: KeptSeries, examine: Callable[..., Triage]) -> tuple[list[TriageFinding], list[str]]:
-    """Return the new errors and warnings of each other history, and sentences on what was not examined."""
+    """Return the new errors and warnings of each other history, and a sentence on each that can't be examined."""
     findings = []
-    limits = [f"{describe_discarded(series.left_out)} Of the left-out changes, only errors and warnings are listed."]
+    failures = []
     times = _snapshot_times(series)
     given = sorted(times, key=times.__getitem__)
     examined = {given[0], *series}  # The first backup is the baseline, even if it is left out.
@@ -41,15 +41,15 @@ def left_out_findings(series: KeptSeries, examine: Callable[..., Triage]) -> tup
         try:
             found = examine(*shared[-RECURRING - 1 :], *history[first_new:])  # enough to recognize the routine
         except SnapshotError as error:  # The kept history still gets its answer.
-            limits.append(f"The left-out backups up to {last.meta.source} could not be examined: {error}")
-            warn(limits[-1])
+            failures.append(f"The left-out backups up to {last.meta.source} could not be examined: {error}")
+            warn(failures[-1])
             continue
         for finding in found.finding_list:
             is_after_fork = not finding.in_baseline and finding.between[1] > fork_index
             is_new = is_after_fork if shared else _is_after_first(finding, series)
             if is_new and finding.severity != "note":
                 findings.append(_keep_only_texts(finding, last))
-    return findings, list(map(plain_line, limits))
+    return findings, list(map(plain_line, failures))
 
 
 def revived_tokens(series: KeptSeries) -> Iterator[Action]:

@@ -202,7 +202,7 @@ def test_a_host_in_a_variable_stays_masked():
     [
         (([], MINER), "Start with finding 1 (error): Job miner looks like a cryptominer."),
         (
-            (MINER, []),
+            (MINER, gone(MINER)),
             "Start with finding 1 (error, from before the first snapshot): Job miner looks like a cryptominer.",
         ),
         (

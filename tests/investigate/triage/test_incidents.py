@@ -25,6 +25,7 @@ from snapkit.investigate.triage import Triage, triage
 from snapkit.investigate.triage.whom_to_ask import questions
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.recorded_tokens import job_registrations
+from snapkit.snapshot.series_arguments import SeriesWarning
 from tests.investigate.triage.builders import snapshots
 from tests.investigate.triage.recorded_incidents import days
 
@@ -413,7 +414,8 @@ def test_a_forced_garbage_collection_is_an_action(tmp_path: Path) -> None:
     (tmp_path / "raft.db").write_bytes(lzma.decompress(packed.read_bytes()))
     with open_log(tmp_path) as log:
         found = actions(log=log)
-        (finding,) = (each for each in triage(*snapshots([]), log=log).finding_list if each.place == "evals")
+        with pytest.warns(SeriesWarning, match="Times and causes may be wrong"):  # The snapshot is made up.
+            (finding,) = (each for each in triage(*snapshots([]), log=log).finding_list if each.place == "evals")
     assert found.loc[found["Action"] == "forced", "Index"].tolist() == [472]
     assert questions({1: finding}) == {(1,): "Find out who made the change in finding 1."}
 
