@@ -29,7 +29,7 @@ def lacking(group: JobGroup, node: Node, volumes: Mapping[str, HostVolume] | Non
     missing = [text for request in group.volumes for text in _host_volume(request, node, volumes)]
     missing += [text for network in group.networks[:1] for text in _missing_network_parts(network, node, resources)]
     for task in tasks:
-        missing += [f"device {each.Name}" for each in task.resources.Devices or () if not resources.count(each.Name)]
+        missing += _missing_devices(task, resources)
         missing += _missing_plugins(task, node)
     return missing
 
@@ -72,6 +72,15 @@ def _missing_network_parts(network: Network, node: Node, resources: NodeResource
     for port in (*(network.ReservedPorts or ()), *(network.DynamicPorts or ())):
         if port.HostNetwork not in ("", "default") and resolve(port.HostNetwork, node) not in aliases:
             yield f"{HOST_NETWORK} {port.HostNetwork}"
+
+
+def _missing_devices(task: Task, resources: NodeResources) -> Iterator[str]:
+    for request in task.resources.Devices or ():
+        available = resources.largest_model(request.Name)
+        if not available:
+            yield f"device {request.Name}"
+        if request.Count > max(available, 1):
+            yield f"set of {request.Count:,} {request.Name} devices of one model"
 
 
 def _missing_plugins(task: Task, node: Node) -> Iterator[str]:
