@@ -1,6 +1,7 @@
 """A result that rests on an older backup says so, with the file and the reason."""
 
 import os
+from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from unittest import mock
@@ -13,6 +14,7 @@ from snapkit.archive.discovery.unreadable_files import BackupNames
 from snapkit.runbooks.steps.servers.backup_comparison import compare_with_backups
 from snapkit.runbooks.verdict import StepFailedError
 from tests.cli import run
+from tests.investigate.fleet.series import made, written
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.support import forge, samples
 
@@ -185,4 +187,24 @@ def test_the_summary_names_the_plaintext_and_a_recipient_that_was_left_out(has_k
     runbook.choose_backup(), runbook.plan(accept="preflight.data-lost"), runbook.restore()
     assert (f"{Path('work/restore-before.snap').absolute()} is not encrypted" in repr(runbook.finish())) == has_key
     assert runbook.save_backup(encrypt_to=f"{OLD.to_public()}\nnot a key").status == "warning"
-    assert "not encrypted for line 2" in repr(runbook.finish())
+    assert "not encrypted for all recipients. Cause: line 2" in repr(runbook.finish())
+
+
+@pytest.mark.essential
+def test_a_restore_finishes_with_a_backup_that_could_not_be_encrypted(cluster):
+    runbook = connected(snapkit.RestoreCluster, cluster, THURSDAY, confirm=CONFIRM, work="work")
+    runbook.choose_backup(), runbook.plan(accept="preflight.data-lost"), runbook.restore()
+    verdict = runbook.save_backup(save_to="prod", encrypt_to="missing.pub")
+    [kept] = Path("prod").iterdir()
+    assert (verdict.status, kept.suffixes[-2:]) == ("warning", [".unencrypted", ".snap"])
+    assert "It is plaintext" in verdict.text
+    assert f"NOT encrypted, and was saved only as {kept.absolute()}" in repr(runbook.finish())
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("backup", "is_task"), [("prod", True), ("prod/*.snap", True), ("prod/latest.snap", False)])
+def test_a_drill_needs_a_recent_backup_unless_the_file_is_named(backup, is_task):
+    written(Path("prod"), "latest.snap", made(created=datetime(2020, 1, 1, tzinfo=UTC)))
+    drill = snapkit.RestoreDrill(backup=backup, work="work")
+    assert drill.fetch().status == "warning"
+    assert ("not last night's" in repr(drill.finish())) == is_task

@@ -15,7 +15,7 @@ from contextlib import suppress
 from snapkit._internal.files import path_is_dir, with_slashes
 from snapkit._internal.prefixes import common_prefix
 from snapkit.archive.backup_name_patterns import CALENDAR_NAME, has_date, shape_of
-from snapkit.archive.discovery.find_backups import UNFINISHED
+from snapkit.archive.discovery.find_backups import UNFINISHED, read_headers
 from snapkit.archive.io.file_listing import BackupAccess, Location, canonical_path, covers, list_files
 from snapkit.archive.io.globbing import is_skipped
 from snapkit.archive.io.object_storage import fresh_listings
@@ -135,8 +135,11 @@ def _are_leftovers(files: Sequence[Location], catalog: Catalog) -> bool:
     log_shapes = {shape_of(_name(path)) for path in beside if path.endswith(_JOB_FILES)}
     for file in files:
         shape = shape_of(_name(file.path))
-        is_failed_save = shape in backup_shapes and (file.size or 0) <= MAX_FAILED_SAVE
-        if not (is_failed_save or shape in log_shapes or shape.endswith(UNFINISHED)):
+        if shape in log_shapes or shape.endswith(UNFINISHED):
+            continue
+        if shape not in backup_shapes or (file.size or 0) > MAX_FAILED_SAVE:
+            return False
+        if read_headers([file])[file.path].kind != "text":  # On a client, the same script archives other files.
             return False
     return True
 

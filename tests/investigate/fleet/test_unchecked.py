@@ -151,6 +151,12 @@ def test_other_directories_may_be_empty(names):
     assert without_backup("b") == []
 
 
+def test_a_failed_save_of_a_script_is_no_backup():
+    written(Path("b/prod"), "1101.tgz", made())
+    written(Path("b/stage"), "1101.tgz", b"Permission denied\n")
+    assert without_backup("b") == ["stage"]
+
+
 def test_a_pattern_or_a_list_decides_which_directories_need_a_backup():
     build("prod-eu/a.snap", "prod-us/", "stage/")
     assert without_backup("b/*/*.snap") == ["prod-us", "stage"]
@@ -180,6 +186,12 @@ def test_a_retired_cluster_may_leave_its_directory(sources):
     assert without_backup(sources, store="store") == [name]
     Catalog(sources, store="store").forget(name)
     assert without_backup(sources, store="store") == []
+
+
+def test_the_retired_clusters_of_a_newer_snapkit_are_refused():
+    build("prod/a.snap")
+    written(Path("store"), "forgotten.json", b'{"schema": "snapkit.forgotten/2", "backups": []}')
+    assert "A newer snapkit wrote this" in run("fleet", "check", "b", "--store", "store").err
 
 
 @pytest.mark.slow
