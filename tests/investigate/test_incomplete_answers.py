@@ -96,6 +96,15 @@ def test_a_bad_file_hides_no_match_and_is_no_file_without_one(name):
     assert (ran.status, ran.out, ran.err.splitlines()[-1]) == (2, "", INCOMPLETE)
 
 
+@pytest.mark.essential
+def test_an_encrypted_file_that_is_only_named_like_the_backups_counts_too():
+    Path("dated").mkdir()
+    shutil.copy(WEEK / "tuesday.snap", "dated/2026-11-10.snap")
+    Path("dated/2026-11-11.age").write_bytes(encrypted((WEEK / "wednesday.snap").read_bytes()))
+    for ran in (run("search", "dated", "stratum"), run("report", "dated", "--json")):
+        assert (ran.status, ran.err.count("dated/2026-11-11.age: The snapshot is encrypted")) == (2, 1)
+
+
 def test_an_argument_without_files_hides_no_match():
     ran = run("search", "all/prod", "all/none-*.snap", "stratum", "--json")
     assert (ran.status, files_with_hits(ran)) == (2, {"wednesday.snap"})
@@ -219,6 +228,14 @@ def test_a_report_does_not_vouch_for_a_damaged_log():
     screen = first_screen(Path("report.html").read_text("ascii"))
     assert "The Raft log has lost entries." in screen
     assert not re.search("No errors or warnings|No change was flagged for review|files are intact", screen)
+
+
+@pytest.mark.essential
+def test_a_salvaged_copy_gives_no_complete_answer():
+    Path("cut.snap").write_bytes((DATA / "nightly/outage/friday.snap").read_bytes()[:-1500])
+    run("verify", "cut.snap", "--salvage", "part.snap")
+    for ran in (run("search", "part.snap", "no-such-text"), run("report", "part.snap", "--json")):
+        assert (ran.status, "the salvage of part.snap has lost" in ran.err) == (2, True)
 
 
 @pytest.mark.essential

@@ -261,7 +261,7 @@ def test_an_unpacked_snapshot_of_unknown_age_is_not_passed_over():
     assert (ran.status, "d/b: The time" in ran.err) == (2, True)
 
 
-@pytest.mark.parametrize("form", ["directory", "data directory", "tar"])
+@pytest.mark.parametrize("form", ["subdirectory", "data directory", "tar"])
 def test_the_first_screen_of_the_report_has_the_note(form):
     argument, write = FORMS[form]
     write()

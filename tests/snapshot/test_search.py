@@ -17,12 +17,14 @@ from snapkit._internal.schema.codec import Leaf, decompress_payload, text, unpac
 from snapkit._internal.schema.types import ANY, Type, record_type
 from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
 from snapkit.snapshot import search as module
-from snapkit.snapshot import search_scan
 from snapkit.snapshot import search_patterns as patterns
+from snapkit.snapshot import search_scan
 from snapkit.snapshot.record_keys import part_of_key
 from tests.conftest import ARCHIVES, path_of
 from tests.support import forge, samples
 from tests.support.random_records import RECORDS
+
+pytestmark = pytest.mark.filterwarnings("ignore:Not searched")  # Some samples have variables without their root key.
 
 
 @pytest.fixture(autouse=True)

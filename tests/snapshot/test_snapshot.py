@@ -358,6 +358,7 @@ def test_a_search_finds_keys_of_maps(open_: Open) -> None:
     ]
 
 
+@pytest.mark.filterwarnings("ignore:Not searched")  # The variable is made up.
 def test_a_search_finds_bytes(open_: Open) -> None:
     snap = open_(samples.archive({"variables": [{"Namespace": "a", "Path": "b", "Data": b"\xff\x00needle\xfe"}]}))
     assert list(snap.search(b"\xff\x00").Path) == ["Data"]
