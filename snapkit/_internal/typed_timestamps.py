@@ -6,11 +6,13 @@ import re
 import warnings
 from contextlib import suppress
 from datetime import UTC, datetime
-
-import pandas as pd
+from typing import TYPE_CHECKING
 
 from snapkit._internal.schema.codec import parse_time
 from snapkit._internal.typed_times import invalid_time_error, normalize_to_iso
+
+if TYPE_CHECKING:
+    import pandas as pd
 
 _CLOCK = re.compile(r"\d+:[\d:.,]+ *([AP]M)? *(UTC|GMT)? *([+-]\d\d(:?\d\d)?)?")
 _MONTH_NAME = re.compile(r"JAN|FEB|MAR|APR|MAY|JUN|JUL|AUG|SEP|OCT|NOV|DEC")
@@ -18,6 +20,8 @@ _MONTH_NAME = re.compile(r"JAN|FEB|MAR|APR|MAY|JUN|JUL|AUG|SEP|OCT|NOV|DEC")
 
 def timestamp_of(value: str | datetime | float) -> pd.Timestamp:
     """Parse the time of a function's argument: what an option takes, and what else pandas reads correctly."""
+    import pandas as pd  # slow to import, and the commands that show a log rarely need it
+
     given = value
     if isinstance(value, str):
         if value.strip().lower() in ("now", "today"):  # pandas would return the local time
