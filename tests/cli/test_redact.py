@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit.cli.commands.redact import _read_key
 from snapkit.investigate.redact.redactor import redact
 from tests.support import forge
 from tests.support.snippets import Reader
@@ -59,6 +60,14 @@ def test_the_same_key_gives_the_same_archive(tmp_path: Path, monkeypatch: pytest
     output_of("redact", FRIDAY, tmp_path / "2.snap")
     redact(FRIDAY, tmp_path / "3.snap", key="k")
     assert len({(tmp_path / f"{i}.snap").read_bytes() for i in (1, 2, 3)}) == 1
+
+
+@pytest.mark.parametrize(
+    "saved", [b"a\r\nb", "ab".encode("utf-16-le"), "schlüssel".encode("utf-8-sig"), b"\0\0\xfe\xff\0\0\0a"]
+)
+def test_a_key_file_keeps_its_bytes_unless_it_is_marked_ascii_text(saved: bytes, tmp_path: Path) -> None:
+    (tmp_path / "key").write_bytes(saved + b"\n")
+    assert _read_key(tmp_path / "key") == saved
 
 
 def test_many_unknown_fields_are_summarised_in_few_lines(tmp_path: Path) -> None:
