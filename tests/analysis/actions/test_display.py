@@ -98,6 +98,16 @@ def test_no_change_is_dropped_and_values_need_reveal():
     assert (masked.has_masked_values, revealed.has_masked_values) == (True, False)
 
 
+@pytest.mark.essential
+def test_only_reveal_tells_that_a_new_value_resembles_the_old_one():
+    snapshots = [snapkit.open(path) for path in sorted((DATA / "who-did-it").glob("*.snap"))]
+    [action] = [each for each in find_actions(snapshots, between=True) if each.key == ("shop", "payments/psp")]
+    masked, revealed = (ActionFormatter(snapshots, {}, reveal).format(action) for reveal in (False, True))
+    assert (masked.changes, masked.insights) == (('item "key" changed',), ())
+    assert action.detail == "item key changed to a new value"
+    assert revealed.insights == ('item "key" changed in only a few characters',)
+
+
 def test_a_role_names_the_policy_that_it_lost():
     action = changed("acl_roles", {"Policies": [{"Name": "a"}, {"Name": "b"}]}, {"Policies": [{"Name": "b"}]})
     assert text_of(action).changes == ("Policy a was removed from role x.",)
