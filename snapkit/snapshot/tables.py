@@ -33,6 +33,7 @@ from snapkit._internal.schema.codec import (
 )
 from snapkit._internal.schema.credentials import HINT, mask_credentials
 from snapkit._internal.schema.json_text import JsonEncoder
+from snapkit._internal.schema.masking import shown_text
 from snapkit._internal.schema.types import ANY, Field, RecordType, Type, fields
 from snapkit._internal.time_units import SECOND
 from snapkit.errors import LimitError, RecordError
@@ -245,6 +246,11 @@ def _scalar_column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
     if field.secret and mask is not None:  # text or bytes
         masked = [value and mask(value) for value in map(_require_bytes, unpack(packed))]
         return pa.array(masked, TEXT).cast(SCALARS[kind])
+    if field.type.content == "address" and mask is not None:
+        addresses = map(_require_bytes, unpack(packed))
+        return pa.array(
+            [value if value is None else shown_text(value, field.type, mask, False) for value in addresses], TEXT
+        )
     if kind == "string":
         texts = pa.array(unpack_texts(packed), TEXT)
         return _mask_credentials(texts, mask, free_text=field.type.content == "free")

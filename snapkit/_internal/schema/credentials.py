@@ -45,6 +45,16 @@ class Form:
 
         return self.pattern.sub(replaced, text)
 
+    def mask(self, text: str, mask: Callable[[bytes], str]) -> str:
+        """Return a string with each credential of this form masked, unless it is a mask already."""
+
+        def replacement(secret: str) -> str:
+            if MASKED.fullmatch(secret.rstrip(").,;")):
+                return secret
+            return mask(secret.encode(errors="replace"))
+
+        return self.replace(text, replacement)
+
 
 def _credential_form(name: str, *patterns: str, is_guess: bool = False) -> Form:
     return Form(name, "|".join(patterns), is_guess)
@@ -143,8 +153,19 @@ SETTINGS = (
         is_guess=True,
     ),
 )
+#: The name of a password among the options of a mount. Its value is neither empty nor a variable.
+_OPTION = r"(?i:password2?|passwd|pass|secret)=(?!: [^:]{0,100}$|\$\{[\w.]{1,100}\}(?![^\s,:\"]))"
+#: A failed mount quotes its options without escaping them: `data: username=a,password=it's me,domain=b: no such file`.
+#: So the password may reach up to the last option, or to the colon before the cause. An earlier form may have masked
+#: these, and then that mask is the end.
+MOUNT_OPTIONS = _credential_form(
+    "password",
+    rf"(?:(?:,|\bdata: |-o |\bo=){_OPTION}|(?<![\w-]){_OPTION}(?=.{{1,200}},\w{{1,30}}=))"
+    rf"(.{{0,500}}(?::(?= )|(?:,\w{{1,30}}=|{MASKED.pattern})[^\s\"]*)|[^\s,:].{{0,500}})",
+    is_guess=True,
+)
 #: All forms, in the order in which output masks them.
-FORMS = (URL, *PASSWORDS, *TOKENS, *SETTINGS, *RANDOM)
+FORMS = (URL, *PASSWORDS, *TOKENS, *SETTINGS, *RANDOM, MOUNT_OPTIONS)
 
 #: Text without a match has no credential, other than a guessed one. RE2 understands the pattern too.
 #: A dot or a space alone is no hint, because every allocation name has a dot and every message has a space.
@@ -177,12 +198,7 @@ def mask_credentials(text: str, mask: Mask, *, free_text: bool = False) -> str:
 
 @lru_cache(maxsize=20_000)  # most strings occur in many records
 def _mask_text(text: str, mask: Callable[[bytes], str], free_text: bool) -> str:
-    def replacement(secret: str) -> str:
-        if MASKED.fullmatch(secret.rstrip(").,;")):
-            return secret
-        return mask(secret.encode(errors="replace"))
-
     for form in FORMS:
         if free_text or not form.is_guess:
-            text = form.replace(text, replacement)
+            text = form.mask(text, mask)
     return text

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
@@ -66,6 +67,17 @@ def is_shown(type_: Type, mask: Mask) -> bool:
     return type_.content == "metadata" and isinstance(mask, MetadataShown)
 
 
+def is_custom_address(value: bytes, type_: Type) -> bool:
+    """Whether the address of a registered service is no IP address. Only then can it have an interpolated secret."""
+    if type_.content != "address":
+        return False
+    try:
+        ipaddress.ip_address(value.decode())
+    except ValueError:
+        return True
+    return False
+
+
 def shown_text(value: bytes, type_: Type, mask: Mask, secret: bool) -> str:
     """Return a string of a record as output shows it. `secret`: it is in a sensitive field.
 
@@ -75,6 +87,7 @@ def shown_text(value: bytes, type_: Type, mask: Mask, secret: bool) -> str:
     | the image, the command and the port labels of a task | the same. The options of a command are masked too |
     | metadata | its mask. With `MetadataShown`, all but its credentials |
     | a template | its mask, and the paths that it reads: `masked:… (nomadVar "nomad/jobs/web")` |
+    | the address of a registered service | an IP address. Otherwise, its mask |
     | in other sensitive fields | its mask |
 
     The mask in an image, a command or a template is that of the whole text, so it equals the mask in older output.
@@ -82,6 +95,10 @@ def shown_text(value: bytes, type_: Type, mask: Mask, secret: bool) -> str:
     text = value.decode("utf-8", errors="go")  # `codec` registers this handler
     if mask is None or not value:
         return text
+    if type_.content == "tag" or is_custom_address(value, type_):
+        # Older stores have these with masked credentials. The mask is that of such text, so that they get the same.
+        shown = mask_credentials(text, mask, free_text=type_.content == "tag")
+        return shown if MASKED.fullmatch(shown) else mask(shown.encode(errors="replace"))
     if not secret:
         return mask_credentials(text, mask, free_text=type_.content == "free")
     if type_.content == "template":

@@ -350,7 +350,7 @@ _ZERO_MEANS_UNSET = frozenset({"DesiredTransition", "TaskGroup.MaxRunDuration", 
 #: - `free`: text that users or programs write, which may contain anything.
 Sensitivity: TypeAlias = Literal["", "always", "may", "url", "identifies", "free"]
 #: The kind of content in a string, where it affects masking. `masking.shown_text()` has the rules.
-Content: TypeAlias = Literal["", "free", "metadata", "template", "config", "image", "command"]
+Content: TypeAlias = Literal["", "free", "metadata", "template", "config", "image", "command", "address", "tag"]
 
 #: The meaning of a field that only servers set:
 #:

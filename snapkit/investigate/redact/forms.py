@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 from functools import lru_cache, partial
 
-from snapkit._internal.schema.credentials import HINT, PASSWORDS, RANDOM, SETTINGS, TOKENS, URL, Form
+from snapkit._internal.schema.credentials import HINT, MOUNT_OPTIONS, PASSWORDS, RANDOM, SETTINGS, TOKENS, URL, Form
 from snapkit.investigate.redact.pseudonym_alphabet import looks_replaced
 
-#: `redact` replaces these forms first, in this order, and then `SETTINGS`. A different order would change replacements.
+#: `redact` replaces these forms first, in this order, and then `LAST`. A different order would change replacements.
 _FIRST = (URL, *TOKENS, *PASSWORDS, *RANDOM)
+LAST = (*SETTINGS, MOUNT_OPTIONS)
 #: The names of the forms other than URLs.
-PATTERNS = tuple(dict.fromkeys(form.name for form in (*_FIRST, *SETTINGS) if form.name != URL.name))
+PATTERNS = tuple(dict.fromkeys(form.name for form in (*_FIRST, *LAST) if form.name != URL.name))
 _PUBLIC_KEY = re.compile(r"-----BEGIN (?:[A-Z ]{0,20}PUBLIC KEY|CERTIFICATE)-----[^-]*")
 #: No form matches a string without this. Beyond `HINT`, it covers random strings.
 _CANDIDATE = re.compile(HINT + r"|[A-Za-z0-9]{20}")
@@ -34,7 +35,7 @@ def secrets_by_form(value: str, settings: bool = True) -> tuple[tuple[str, bytes
         if form is URL:
             rest = _PUBLIC_KEY.sub("", rest)
     if settings and all(map(looks_replaced, form_names)):  # otherwise they would report the same secrets again
-        for form in SETTINGS:
+        for form in LAST:
             form.replace(
                 value, partial(collect, form)
             )  # in `rest`, the word after a removed value would be mistaken for it

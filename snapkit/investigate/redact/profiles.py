@@ -63,7 +63,7 @@ def _action_for(struct: str, field: Field, profile: Profile) -> FieldAction:
             return "constraint_keys"
         if (field.type.element or ANY).struct in _HOST_STRUCTS:
             return "constraints"
-    if field.sensitivity == "free":
+    if field.sensitivity == "free" or field.type.content == "address":
         return "url"
     return "keep"
 

@@ -63,6 +63,9 @@ ORDINARY = [
     "redis:7@sha256:" + "0123abcd" * 8,
     "Basic authentication is off",
     "oidc:alice@example.com",
+    "username=svc,password=${SHARE},domain=corp",
+    "data: username=svc,password=: permission denied",
+    "mode=fast,bypass=cache: done",
 ]
 
 
@@ -81,6 +84,40 @@ def test_output_and_redact_recognise_the_same_credentials(text):
 def test_ordinary_text_stays(text):
     assert mask_credentials(text, MASK, free_text=True) == text
     assert secrets_by_form(text) == ()
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize(
+    "password",
+    [
+        "Z'Z",
+        "Z",
+        'ZZ"Z Z',
+        "ZZZZZZZ ZZZ ZZ",
+        "Z,Z Z",
+        " Z",
+        "Z: Z",
+        "Z Z&Z=Z",
+        "Z,Z=Z Z",
+        "$Z Z",
+        "Z Z==",
+        "${Z Z",
+        "'Z' Z",
+    ],
+)
+@pytest.mark.parametrize(
+    "options", ["user=svc,password={},domain=corp", "password={},user=svc", "user=svc,pass={}", "password={}"]
+)
+def test_the_password_in_a_mount_error_is_hidden_whatever_it_contains(options, password):
+    text = f"failed to mount local volume: mount //nas/a:/data, data: {options.format(password)}: permission denied"
+    masked = mask_credentials(text, MASK, free_text=True)
+    redacted = Pseudonyms(b"key").url(text.encode()).decode()
+    for hidden in (masked, redacted):
+        assert "Z" not in hidden
+        assert hidden.endswith(" permission denied")
+    assert mask_credentials(masked, MASK, free_text=True) == masked
+    assert secrets_by_form(text)
+    assert secrets_by_form(redacted) == ()
 
 
 def task(mask=MASK, **fields):
