@@ -1,7 +1,14 @@
 """Migrates the records that an earlier release stored to the current masking, so that equal values stay equal.
 
-Earlier releases left metadata and some credentials unmasked: `remask()` masks them. They also masked images,
-commands and templates as a whole, which can't be undone: `with_recovered_strings()` takes them from later versions.
+`Remasker` masks what a store has unmasked:
+
+| format | unmasked |
+| --- | --- |
+| up to 3 | tags and custom addresses of registered services; in task events, mount passwords and names of checks |
+| 1 | also metadata, and some credentials |
+
+Format 1 also masked images, commands and templates as a whole, which can't be undone: `with_recovered_strings()` takes
+them from later versions.
 """
 
 from __future__ import annotations
@@ -13,13 +20,22 @@ from functools import cache, lru_cache, partial
 from typing import Any, TypeAlias
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from snapkit._internal.schema.codec import hides_items, to_json
-from snapkit._internal.schema.credentials import MASKED, Mask
-from snapkit._internal.schema.masking import entry_type
-from snapkit._internal.schema.types import ANY, Field, RecordType, Type, fields
+from snapkit._internal.schema.credentials import MASKED, MOUNT_OPTIONS, Mask
+from snapkit._internal.schema.masking import entry_type, shown_text
+from snapkit._internal.schema.task_events import hide_check_name
+from snapkit._internal.schema.types import ANY, BY_TABLE, Field, RecordType, Type, fields
 from snapkit.snapshot.fleet_store_tables import OTHER
 from snapkit.snapshot.tables import MAX_CACHED_JSON
+
+FIRST_FORMAT = 1  # The Parquet files before it have the same masks.
+#: A cell without a match has no password in mount options and no unhealthy check. So most JSON need not be parsed.
+_MAY_HAVE_SECRET = r"(?i)(pass\w*|secret)=|healthcheck: "
+_INTERPOLATED = ("tag", "address")  # the contents of the fields that a client interpolates
+#: The only column of the flat tables that has the messages of task events.
+_FLAT_FIELDS = {"task_events": {"Message": fields("TaskEvent")["DisplayMessage"]}}
 
 #: Returns the new value, given a string, its type, and whether its field is sensitive.
 _Change: TypeAlias = Callable[[str, Type, bool], Any]
@@ -29,39 +45,95 @@ class _PartlyMaskedError(Exception):
     """A part of a value is masked, so the mask of the whole value is unknown."""
 
 
-def remask(kind: RecordType, rows: pa.Table, mask: Mask) -> tuple[pa.Table, set[int]]:
-    """Return stored records with the current masks, and the IDs of those that must be read from their backups again."""
+class Remasker:
+    """Gives the rows of a store the current masks. Pass it the allocations before the flat table of their events."""
+
+    def __init__(self, mask: Mask, version: int = FIRST_FORMAT) -> None:
+        assert mask is not None
+        self._mask = mask
+        self._version = version
+        self._check_messages: dict[str, str] = {}  # the messages whose name of a check needs a mask, and the results
+
+    def rows(self, table: str, rows: pa.Table) -> tuple[pa.Table, set[int]]:
+        """Return rows with the current masks, and the IDs of those that must be read from their backups again."""
+        if table == "allocs":
+            self._collect_check_messages(rows)
+        outdated = set()
+        for name, field in _text_fields(table).items():
+            if name not in rows.column_names or not self._may_change(rows[name], field):
+                continue
+            masked_cell = lru_cache(MAX_CACHED_JSON)(partial(self._masked_cell, field))
+            cells = rows[name].to_pylist()
+            for row, cell in enumerate(cells):
+                try:
+                    cells[row] = cell and masked_cell(cell)
+                except _PartlyMaskedError:
+                    cells[row] = None  # A row that is deleted later can stay in the file.
+                    outdated.add(rows["record_id"][row].as_py())
+            rows = rows.set_column(rows.column_names.index(name), name, pa.array(cells, rows[name].type))
+        return rows, outdated
+
+    def _collect_check_messages(self, allocs: pa.Table) -> None:
+        restarted = allocs.filter(pc.match_substring(allocs["TaskStates"], "healthcheck: "))
+        for alloc in restarted.select(["Job", "TaskGroup", "TaskStates"]).to_pylist():
+            names = _check_names(json.loads(alloc["Job"] or "{}"), alloc["TaskGroup"])
+            for message in _strings_in(json.loads(alloc["TaskStates"])):
+                if (hidden := hide_check_name(message, names, self._mask)) != message:
+                    self._check_messages[message] = hidden
+
+    def _may_change(self, column: pa.ChunkedArray, field: Field) -> bool:
+        if self._version == FIRST_FORMAT or field.type.content in _INTERPOLATED:
+            return True
+        return bool(pc.any(pc.match_substring_regex(column, _MAY_HAVE_SECRET)).as_py())
+
+    def _masked_cell(self, field: Field, cell: str) -> Any:
+        if not field.type.nested:
+            return self._masked_text(cell, field.type, field.secret)
+        masked = map_strings(json.loads(cell), field.type, self._masked_text, field.secret)
+        return json.dumps(masked, ensure_ascii=False)
+
+    def _masked_text(self, text: str, type_: Type, secret: bool) -> Any:
+        text = self._check_messages.get(text, text)
+        if type_.content in _INTERPOLATED:
+            return shown_text(text.encode(), type_, self._mask, secret)
+        if self._version > FIRST_FORMAT:
+            return MOUNT_OPTIONS.mask(text, self._mask) if type_.content == "free" else text
+        if MASKED.fullmatch(text) or type_.kind in ("time", "duration") or (type_.kind == "bytes" and not secret):
+            return text
+        if secret and MASKED.search(text):
+            raise _PartlyMaskedError
+        value = base64.b64decode(text) if type_.kind == "bytes" else text.encode()
+        return to_json(value, type_, self._mask, secret)
+
+
+def _text_fields(table: str) -> dict[str, Field]:
+    """Return the fields of a table that can have masks, by the name of their column."""
+    if table not in BY_TABLE:
+        return _FLAT_FIELDS.get(table, {})
+    kind = BY_TABLE[table]
     known = {**fields(kind.struct), OTHER: Field(OTHER, ANY, OTHER, secret=True)}
-    outdated = set()
-    for number, name in enumerate(rows.column_names):
-        field, column = known.get(name), rows.column(number)
-        if field is None or name in kind.key or not (field.type.nested or field.type.kind == "string"):
-            continue
-        masked_cell = lru_cache(MAX_CACHED_JSON)(partial(_masked_cell, field, mask))
-        cells = column.to_pylist()
-        for row, cell in enumerate(cells):
-            try:
-                cells[row] = cell and masked_cell(cell)
-            except _PartlyMaskedError:
-                outdated.add(rows["record_id"][row].as_py())
-        rows = rows.set_column(number, name, pa.array(cells, column.type))
-    return rows, outdated
+    with_text = {name: field for name, field in known.items() if field.type.nested or field.type.kind == "string"}
+    return {name: field for name, field in with_text.items() if name not in kind.key}
 
 
-def _masked_cell(field: Field, mask: Mask, cell: str) -> Any:
-    change = partial(_masked_text, mask)
-    if not field.type.nested:
-        return change(cell, field.type, field.secret)
-    return json.dumps(map_strings(json.loads(cell), field.type, change, field.secret), ensure_ascii=False)
+def _check_names(job: Any, group: str) -> set[str]:
+    """Return the names of the checks in a group and its tasks."""
+    groups = [each for each in _items(job, "TaskGroups") if each.get("Name") == group]
+    owners = [*groups, *(task for each in groups for task in _items(each, "Tasks"))]
+    services = [service for owner in owners for service in _items(owner, "Services")]
+    return {str(check.get("Name")) for service in services for check in _items(service, "Checks")}
 
 
-def _masked_text(mask: Mask, text: str, type_: Type, secret: bool) -> Any:
-    if MASKED.fullmatch(text) or type_.kind in ("time", "duration") or (type_.kind == "bytes" and not secret):
-        return text
-    if secret and MASKED.search(text):
-        raise _PartlyMaskedError
-    value = base64.b64decode(text) if type_.kind == "bytes" else text.encode()
-    return to_json(value, type_, mask, secret)
+def _items(parent: Any, name: str) -> list[dict[str, Any]]:
+    """Return the objects in a list. A malformed record can have any value in its place."""
+    items = parent.get(name) if isinstance(parent, dict) else None
+    return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
+
+
+def _strings_in(value: Any) -> list[str]:
+    strings: list[str] = []
+    map_strings(value, ANY, lambda text, *_: strings.append(text))
+    return strings
 
 
 def with_recovered_strings(kind: RecordType, versions: Iterable[Any], mask: Mask) -> list[Any]:

@@ -8,9 +8,11 @@ a killed process loses only its work since the last replacement.
 
 from __future__ import annotations
 
+import errno
 import hashlib
 import hmac
 import os
+import re
 import secrets
 import shutil
 from collections.abc import Iterator
@@ -23,7 +25,6 @@ from snapkit._internal.formats import STORE, STORE_KEY_CHECK
 from snapkit.errors import SourceError, TargetExistsError, requires
 from snapkit.investigate.fleet import store_migration
 from snapkit.investigate.fleet.schema import (
-    OLD_MASKS,
     StoreMetadata,
     attach,
     connect,
@@ -41,10 +42,13 @@ if TYPE_CHECKING:
 
 FILE, KEY, LOCK = "fleet.duckdb", "key", "lock"  # the files in the directory
 TIMEOUT = 600.0  # seconds that a writer waits for the lock
+#: DuckDB, Arrow and zstd pass on each other's errors as text, so the type of an error does not tell the cause.
+_NO_MEMORY = re.compile(r"Out of Memory Error|Allocation (?:error|fail)|bad_alloc|[mr]e?alloc of size")
+_MORE_MEMORY = "Raise the memory limit of this process, or use a machine with more memory"
 
 
 class StoreError(SourceError):
-    """The store can't be written now: the disk is full, or another process is writing to it."""
+    """The store can't be written now: the disk or the memory is full, or another process is writing to it."""
 
 
 @contextmanager
@@ -82,84 +86,119 @@ class Store:
     def reader(self) -> Iterator[Connection]:
         """Connect to the current version of the store. An empty store also has all tables."""
         with self._connect_any_format() as connection:
-            version = format_of(connection)
-            if version == STORE.number:
+            if format_of(connection) == STORE.number:
                 yield connection
                 return
-        if version == OLD_MASKS:
-            self._upgrade(TIMEOUT)
-        else:
-            with suppress(StoreError), self.writer(0):  # a read-only or busy store can be read as it is
-                pass
-        with self._connect_any_format() as connection:
-            yield connection
+        with ExitStack() as cleanup:
+            path = self.path
+            if not self._try_upgrade():  # As it is, the store would show secrets, and give wrong answers.
+                with _reraise_interrupts(), self._write_errors():
+                    path = self._write_masked_copy(cleanup.enter_context(temporary_folder()))
+            yield cleanup.enter_context(self._connect_any_format(path))
 
     @contextmanager
-    def _connect_any_format(self) -> Iterator[Connection]:
-        """Connect to the store, whatever its format."""
+    def _connect_any_format(self, path: Path | None = None) -> Iterator[Connection]:
+        """Connect to the store or to a copy of it, whatever its format."""
         with requires("A fleet command", "duckdb"):
-            from duckdb import CatalogException, FatalException, IOException, SerializationException
-        with _reraise_interrupts(), connect() as connection, ExitStack() as cleanup:
-            if not path_exists(self.path):
+            from duckdb import IOException
+        path = path or self.path
+        with self._read_errors(), _reraise_interrupts(), connect() as connection, ExitStack() as cleanup:
+            if not path_exists(path):
                 create(connection, self._key_check)
                 yield connection
                 return
             try:
-                try:
-                    attach(connection, self.path)
-                except IOException as error:
-                    if "lock" not in str(error):  # `Could not set lock on file …`
-                        raise
-                    copy = cleanup.enter_context(temporary_folder(self.folder)) / FILE
-                    shutil.copyfile(self.path, copy)  # the store is open in a DuckDB shell
-                    attach(connection, copy)
-                require_compatible(connection, self.path, self._key_check)
-                yield connection
-            except (CatalogException, FatalException, IOException, SerializationException) as error:
+                attach(connection, path)
+            except IOException as error:
+                if "lock" not in str(error):  # `Could not set lock on file …`
+                    raise
+                copy = cleanup.enter_context(temporary_folder(self.folder)) / FILE
+                shutil.copyfile(path, copy)  # the store is open in a DuckDB shell
+                attach(connection, copy)
+            require_compatible(connection, self.path, self._key_check)
+            yield connection
+
+    @contextmanager
+    def _read_errors(self) -> Iterator[None]:
+        """Raise a SourceError for the errors of DuckDB. Only one about damage advises deleting the store."""
+        with requires("A fleet command", "duckdb"):
+            import duckdb
+        damage = duckdb.CatalogException, duckdb.FatalException, duckdb.IOException, duckdb.SerializationException
+        try:
+            yield
+        except (duckdb.Error, OSError) as error:
+            if _lacks_memory(error):
+                raise SourceError("The store can't be read (out of memory)", str(self.path), _MORE_MEMORY) from error
+            if isinstance(error, damage):
                 raise damaged(self.path, error) from error
+            raise SourceError(f"The store can't be read ({_reason(error)})", str(self.path)) from error
 
     def load(self) -> StoreMetadata:
-        """Return the backup metadata in the store."""
+        """Return the backup metadata in the store. All formats have the same, so an old store need not be writable."""
         if not path_exists(self.path):
             return StoreMetadata({}, {}, {})
-        with suppress(StoreError), self.reader() as connection:
-            return load(connection)
-        with self._connect_any_format() as connection:  # it can't be upgraded now. A check needs no records
+        with self._connect_any_format() as connection:
+            if format_of(connection) == STORE.number:
+                return load(connection)
+        self._try_upgrade()
+        with self._connect_any_format() as connection:
             return load(connection)
 
-    def _upgrade(self, timeout: float) -> None:
-        """Replace a store of the first format with a copy that has the current masks."""
-        with _reraise_interrupts(), self._write_errors(), self._hold_lock(timeout), self._work_directory() as directory:
-            with self._connect_any_format() as old:
-                if format_of(old) != OLD_MASKS:  # another process was faster
-                    return
-                with closing(Writer(directory / "upgraded.duckdb", directory / FILE, self._key_check)) as writer:
-                    store_migration.copy_masked(old, writer, self.mask)
-                    writer.publish()
-            (directory / "upgraded.duckdb").replace(self.path)
+    # -- migration
+
+    def _try_upgrade(self) -> bool:
+        """Migrate the store, unless it is read-only or busy, or its disk is full. Return whether it is current."""
+        with suppress(StoreError), self._write_access(0) as directory:
+            self._upgrade(directory)
+            return True
+        return False
+
+    def _upgrade(self, directory: Path) -> None:
+        """Replace a store of an earlier format. Until the copy in a work directory is complete, it stays as it is."""
+        with self._connect_any_format() as connection:
+            if format_of(connection) == STORE.number:
+                return
+        self._write_masked_copy(directory).replace(self.path)
+        self.path.with_name(f"{FILE}.wal").unlink(missing_ok=True)  # from a DuckDB shell. It belongs to the old file
+        store_migration.remove(self.folder)
+
+    def _write_masked_copy(self, directory: Path) -> Path:
+        """Write a copy of the store in the current format into a directory. Return its path."""
+        copy = directory / "upgraded.duckdb"
+        with (
+            self._connect_any_format() as old,
+            self._write_errors(),  # or a full disk would count as damage to the old store
+            closing(Writer(copy, directory / FILE, self._key_check)) as writer,
+        ):
+            store_migration.copy_masked(old, writer, self.mask)
+            writer.publish()
+        return copy
 
     # -- writing
 
     @contextmanager
     def writer(self, timeout: float = TIMEOUT) -> Iterator[Writer]:
         """Open the store for writing. If the block raises an exception, its committed changes are still saved."""
-        with (
-            _reraise_interrupts(),
-            self._write_errors(),
-            self._hold_lock(timeout),
-            self._work_directory() as directory,
-            closing(Writer(self.path, directory / FILE, self._key_check)) as writer,
-        ):
-            was_converted = not path_exists(self.path) and store_migration.convert(self.folder, writer, self.mask)
-            try:
-                yield writer
-            except BaseException:
-                writer.roll_back()
-                raise
-            finally:
-                writer.publish()
-                if was_converted:
-                    store_migration.remove(self.folder)
+        with self._write_access(timeout) as directory:
+            if path_exists(self.path):
+                self._upgrade(directory)
+            with closing(Writer(self.path, directory / FILE, self._key_check)) as writer:
+                was_converted = not path_exists(self.path) and store_migration.convert(self.folder, writer, self.mask)
+                try:
+                    yield writer
+                except BaseException:
+                    writer.roll_back()
+                    raise
+                finally:
+                    writer.publish()
+                    if was_converted:
+                        store_migration.remove(self.folder)
+
+    @contextmanager
+    def _write_access(self, timeout: float) -> Iterator[Path]:
+        """Hold the lock, and yield a work directory."""
+        with _reraise_interrupts(), self._write_errors(), self._hold_lock(timeout), self._work_directory() as directory:
+            yield directory
 
     @contextmanager
     def _work_directory(self) -> Iterator[Path]:
@@ -180,11 +219,12 @@ class Store:
         try:
             yield
         except (duckdb.Error, OSError) as error:
-            reason = " ".join(str(getattr(error, "strerror", None) or error).split())[:200]
+            if _lacks_memory(error):
+                raise StoreError("The store can't be written (out of memory)", str(self.path), _MORE_MEMORY) from error
             advice = "Free up disk space, or use another store, on a local disk"
             if isinstance(error, OSError) and error.errno not in DISK_FULL:
                 advice = "Use a directory in which you can write, lock and chmod files"
-            raise StoreError(f"The store can't be written ({reason})", str(self.path), advice) from error
+            raise StoreError(f"The store can't be written ({_reason(error)})", str(self.path), advice) from error
 
     @contextmanager
     def _hold_lock(self, timeout: float) -> Iterator[None]:
@@ -196,6 +236,14 @@ class Store:
             yield
         finally:
             os.close(handle)
+
+
+def _lacks_memory(error: Exception) -> bool:
+    return getattr(error, "errno", None) == errno.ENOMEM or _NO_MEMORY.search(str(error)) is not None
+
+
+def _reason(error: Exception) -> str:
+    return " ".join(str(getattr(error, "strerror", None) or error).split())[:200]
 
 
 def _load_key(path: Path) -> bytes:

@@ -1,6 +1,6 @@
 """Migrates the stores of earlier releases, so that their backups need not be read again.
 
-A DuckDB file of format 1 is copied with new masks. The first release had Parquet files:
+A DuckDB file of an earlier format is copied with the current masks. The first release had Parquet files:
 
 | file | rows |
 | --- | --- |
@@ -38,8 +38,9 @@ from snapkit._internal.schema.types import BY_TABLE
 from snapkit.findings import Finding
 from snapkit.investigate.fleet.backup_metadata import Backup, TableSize
 from snapkit.investigate.fleet.backup_reader import Reading
-from snapkit.investigate.fleet.old_masks import remask
-from snapkit.investigate.fleet.schema import load, run_with
+from snapkit.investigate.fleet.flat_rows import COMPUTED, row_schema
+from snapkit.investigate.fleet.old_masks import Remasker
+from snapkit.investigate.fleet.schema import create_computed, format_of, load, run_with
 from snapkit.snapshot.fleet_store_tables import Ids, record_schema
 
 if TYPE_CHECKING:
@@ -59,30 +60,40 @@ _UNCHANGED_FIELDS = (
     "error",
     "sha256",
 )
-BATCH = 10_000  # records that are masked at once
+BATCH = 2_048  # records that are masked at once
 CATALOG, RECORDS = "catalog.parquet", "dataset"  # the backups, and the directory with their records
 
 
 def copy_masked(old: Connection, writer: Writer, mask: Mask) -> None:
-    """Copy a store of format 1 into an empty one. Changing it in place would leave unmasked values in the file."""
-    known = load(old)
+    """Copy a store of an earlier format into an empty one. An update would leave unmasked values in free blocks.
+
+    It reads no backup, so those that were deleted keep their rows. A column that the old store lacks is NULL.
+    """
+    known, remasker = load(old), Remasker(mask, format_of(old))
     writer.known.backups.update(known.backups)
     writer.known.names.update(known.names)
+    writer.known.extracted.update(known.extracted)
     for table in ("snapshots", "spans"):
         rows = old.sql(f"FROM internal.{table}").to_arrow_table()
         run_with(writer.connection, rows, f"INSERT INTO internal.{table} BY NAME FROM new")
-    for (table,) in old.execute("SELECT table_name FROM duckdb_tables() WHERE schema_name = 'records'").fetchall():
+    stored = old.execute("SELECT table_name FROM duckdb_tables() WHERE schema_name = 'records'").fetchall()
+    tables = [table for table in (*BY_TABLE, *COMPUTED) if (table,) in stored]
+    create_computed(writer.connection, tables)
+    for table in tables:
+        columns = (record_schema(BY_TABLE[table]) if table in BY_TABLE else row_schema(table)).names
         outdated: set[int] = set()
-        for batch in old.sql(f'FROM records."{table}"').to_arrow_reader(BATCH) if table in BY_TABLE else ():
-            outdated |= _add_masked(writer, table, pa.Table.from_batches([batch]), mask)
+        for batch in old.sql(f'FROM records."{table}"').to_arrow_reader(BATCH):
+            rows = pa.Table.from_batches([batch]).select([name for name in columns if name in batch.schema.names])
+            outdated |= _add_masked(writer, table, rows, remasker)
         if outdated:
             writer.forget_records(table, outdated)
 
 
 def remove(directory: Path) -> None:
-    """Delete the Parquet files."""
-    (directory / CATALOG).unlink(missing_ok=True)
-    shutil.rmtree(directory / RECORDS, ignore_errors=True)
+    """Delete the Parquet files, if there are any."""
+    if path_exists(directory / CATALOG) or path_exists(directory / RECORDS / "snapshots.json"):
+        shutil.rmtree(directory / RECORDS, ignore_errors=True)
+        (directory / CATALOG).unlink(missing_ok=True)
 
 
 def convert(directory: Path, writer: Writer, mask: Mask) -> bool:
@@ -93,7 +104,7 @@ def convert(directory: Path, writer: Writer, mask: Mask) -> bool:
         backups = _verified_backups(pq.read_table(directory / CATALOG))
         writer.known.backups.update({backup.path: backup for backup in backups})
         if path_exists(directory / RECORDS / "snapshots.json"):
-            _add_snapshots(directory / RECORDS, backups, writer, mask)
+            _add_snapshots(directory / RECORDS, backups, writer, Remasker(mask))
     except (pa.ArrowException, OSError, KeyError, TypeError, ValueError):  # such as a damaged or missing file
         return False  # backups whose records are not in the new store are read again
     return True
@@ -119,7 +130,7 @@ def _verified_backups(catalog: pa.Table) -> list[Backup]:
     ]
 
 
-def _add_snapshots(directory: Path, backups: list[Backup], writer: Writer, mask: Mask) -> None:
+def _add_snapshots(directory: Path, backups: list[Backup], writer: Writer, remasker: Remasker) -> None:
     """Add the records, and their membership in snapshots."""
     manifest = json.loads((directory / "snapshots.json").read_bytes())
     pieces_of_records = [piece for piece in manifest["pieces"] if piece["table"]]
@@ -135,7 +146,7 @@ def _add_snapshots(directory: Path, backups: list[Backup], writer: Writer, mask:
         table = piece["table"]
         records, by_old_id = _with_new_ids(table, rows(f"records/table={table}", piece))
         new_ids[table] |= by_old_id
-        outdated[table] |= _add_masked(writer, table, records, mask)
+        outdated[table] |= _add_masked(writer, table, records, remasker)
     ids: dict[tuple[str, str], list[Ids]] = defaultdict(lambda: [np.zeros(0, "u8")])  # by snapshot and table
     for piece in pieces_of_members:
         for name, table, members in _record_ids_by_table(rows("members", piece), piece["snapshots"], new_ids):
@@ -151,9 +162,9 @@ def _add_snapshots(directory: Path, backups: list[Backup], writer: Writer, mask:
             writer.forget_records(table, record_ids)
 
 
-def _add_masked(writer: Writer, table: str, records: pa.Table, mask: Mask) -> set[int]:
+def _add_masked(writer: Writer, table: str, records: pa.Table, remasker: Remasker) -> set[int]:
     """Add records with the current masks. Return the IDs of those that have to be read again."""
-    records, outdated = remask(BY_TABLE[table], records, mask)
+    records, outdated = remasker.rows(table, records)
     writer.add_records(table, records)
     return outdated
 
