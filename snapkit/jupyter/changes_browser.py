@@ -296,8 +296,9 @@ class ChangesBrowser(Browser):
     def _possible_actors(self) -> Any:
         """Return a table of everybody who could have made the selected change."""
         name, key = self._selected_object()
-        before, after = self._comparison.around(self._selected_action())
-        actors = who_could_write(after, name, key, since=before)
+        action = self._selected_action()
+        before, after = self._comparison.around(action)
+        actors = who_could_write(after, name, key, since=before, action=action)
         changed = escaped("/".join([name, *map(str, key)]))
         period = " and ".join(map(_snapshot_time_html, (before, after)))
         heading = f"<p>With these permissions, somebody could have changed <b>{changed}</b> between {period}:</p>"

@@ -123,7 +123,12 @@ def test_on_tuesday_the_policy_shop_deploy_covers_all_namespaces(week: dict[str,
     assert objects(between(week, "tuesday"), "acl_policies", "changed") == {"shop-deploy"}
     widened = rights_changes(week["monday"], week["tuesday"], [("policy", "shop-deploy")])
     submit = widened[(widened["Capability"] == "submit-job") & (widened["Change"] == "added")]
-    assert set(submit["Name"]) == {"batch", "default", "payments"}  # It already had this right in the namespace shop.
+    assert set(submit["Name"]) == {
+        "*",
+        "batch",
+        "default",
+        "payments",
+    }  # It already had this right in the namespace shop.
 
 
 def test_on_tuesday_a_variable_changes_and_another_is_deleted(week: dict[str, snapkit.Snapshot]) -> None:
@@ -175,7 +180,7 @@ def test_on_wednesday_anonymous_may_do_everything_with_jobs(week: dict[str, snap
     opened = rights_changes(week["tuesday"], week["wednesday"])
     assert set(opened["Kind"]) <= {"anonymous", "policy", "token"}
     submit = opened[(opened["Kind"] == "anonymous") & (opened["Capability"] == "submit-job")]
-    assert set(submit["Name"]) == {"batch", "default", "payments", "shop"}
+    assert set(submit["Name"]) == {"*", "batch", "default", "payments", "shop"}
     assert set(submit["Change"]) == {"added"}
 
 

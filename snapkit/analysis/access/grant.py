@@ -50,13 +50,13 @@ class Grant:
         if len(phrases) > 1 and self._namespace_phrase():
             text += ","  # or the namespace would seem to belong to the last phrase only
         return mask_credentials(
-            f"{text}{self._namespace_phrase()}{self._exceptions_phrase()}{self._uncertainty_remark()}", mask
+            f"{text}{self._namespace_phrase()}{self.exceptions_phrase()}{self._uncertainty_remark()}", mask
         )
 
     def line(self, heading: str, mask: Mask) -> str:
         """Return a line with the namespace first: `Now allowed in namespace shop: read logs`."""
         what = self._activity_phrase(self._objects_phrase())
-        limits = f"{self._exceptions_phrase()}{self._uncertainty_remark()}"
+        limits = f"{self.exceptions_phrase()}{self._uncertainty_remark()}"
         if self.scope == "namespace":
             return mask_credentials(f"{heading}{self._namespace_phrase()}{limits}: {what}", mask)
         return mask_credentials(f"{heading}{self._namespace_phrase()}: {what}{limits}", mask)
@@ -92,7 +92,8 @@ class Grant:
             return ""
         return f" in {objects_named('namespace', self.name, is_negated=self.is_lost)}"
 
-    def _exceptions_phrase(self) -> str:
+    def exceptions_phrase(self) -> str:
+        """Return ` except prod`, or "" if there is no exception."""
         if not self.exceptions:
             return ""
         comma = "," if self.scope == "variable" else ""

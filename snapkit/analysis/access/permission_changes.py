@@ -166,7 +166,7 @@ class _Side:
             return _Decision(len(self.rules), frozenset(), frozenset())
         rule = min(rules, key=self._ranks.__getitem__)
         listed = frozenset(self.rules[rule] - {DENY})
-        return _Decision(self._ranks[rule], listed, _with_equivalents(listed))
+        return _Decision(self._ranks[rule], listed, with_equivalents(listed))
 
 
 class _Comparison:
@@ -226,7 +226,8 @@ class _Comparison:
 
 
 @lru_cache(maxsize=1_000)
-def _with_equivalents(capabilities: frozenset[str]) -> frozenset[str]:
+def with_equivalents(capabilities: frozenset[str]) -> frozenset[str]:
+    """Return some capabilities, and all others whose actions they allow."""
     allowed = set(capabilities)
     for capability, alternatives in EQUIVALENT.items():
         if any(capabilities.issuperset(alternative.split()) for alternative in alternatives):

@@ -156,7 +156,7 @@ def _only_scope(capability: str) -> str:
 # -- the permissions in an Acl
 
 
-def _iter_acl_blocks(acl: Acl) -> Iterator[tuple[str, str, str, set[str]]]:
+def iter_acl_blocks(acl: Acl) -> Iterator[tuple[str, str, str, set[str]]]:
     """Yield the scope, name, path and capabilities of each block of an Acl."""
     for scope, grants in acl.grants.items():
         for rule, capabilities in sorted(grants.by_name.items()):
@@ -165,29 +165,9 @@ def _iter_acl_blocks(acl: Acl) -> Iterator[tuple[str, str, str, set[str]]]:
 
 def summarize_acl(acl: Acl) -> Iterator[str]:
     """Yield a summary of each block of an Acl: `namespace *: write`."""
-    for scope, name, path, capabilities in _iter_acl_blocks(acl):
+    for scope, name, path, capabilities in iter_acl_blocks(acl):
         block = f"variables {path} of {name}" if scope == "variable" else f"{scope} {name}".strip()
         yield f"{block}: {short(scope, capabilities) or 'nothing'}"
-
-
-def explain_acl(acl: Acl) -> Iterator[str]:
-    """Yield the frozen description of each block of an Acl, for `Action.detail`: `see jobs in all namespaces`."""
-    with_variables = {split_name(rule)[0] for rule in acl.grants["variable"].by_name}
-    for scope, name, path, capabilities in _iter_acl_blocks(acl):
-        if scope == "namespace" and not capabilities and name in with_variables:
-            continue  # the block has only rules for variables
-        allowed = capabilities - {DENY}  # with other policies for the same path of variables, `deny` has no effect
-        words = (
-            listed(list(dict.fromkeys(explain(scope, part) for part in _level_and_extras(scope, allowed)))) or "nothing"
-        )
-        if path not in ("", "*"):
-            words += f" at {path}"
-        owner = "namespace" if scope == "variable" else scope.replace("_", " ")
-        if name == "*":
-            words += f" in all {owner}s"
-        elif name:
-            words += f" in {owner} {name}"
-        yield words
 
 
 def explain(scope: str, capability: str) -> str:
@@ -198,6 +178,11 @@ def explain(scope: str, capability: str) -> str:
     if capability in _VERBS:
         return f"{_VERBS[capability]} {noun}s"
     return capability.replace("-", " ")
+
+
+def explain_all(scope: str, capabilities: set[str]) -> str:
+    """Return a description of capabilities: `see jobs, read logs`."""
+    return listed(list(dict.fromkeys(explain(scope, part) for part in _level_and_extras(scope, capabilities))))
 
 
 def short(scope: str, capabilities: set[str]) -> str:

@@ -172,7 +172,8 @@ def test_each_direction_agrees_with_rights_changes(common, removed, added):
         said = described(grants, scope, name)
         held = other.grants[scope].of(name)
         has_equivalent = {each for each, ways in EQUIVALENT.items() if any(held >= {*way.split()} for way in ways)}
-        assert said & listed == listed - has_equivalent
+        assert said & listed == listed - {"deny"}
+        assert not listed & has_equivalent
         for capability in said - listed:
             assert listed & {*" ".join(EQUIVALENT[capability]).split()}
     lines = change.lines(None)
@@ -183,7 +184,6 @@ def test_each_direction_agrees_with_rights_changes(common, removed, added):
 @settings(max_examples=80)
 @given(RULES, RULES, RULES)
 def test_each_variable_gains_and_loses_what_a_server_decides(common, removed, added):
-    """`rights_changes()` is no reference here: it lists a narrowed path as one that was removed, and one added."""
     before, after = acl(common + removed), acl(common + added)
     change = compare_acls(before, after)
     for name, path in product(NAMESPACES, PATHS):

@@ -260,6 +260,30 @@ def test_deletions_have_the_order_of_the_snapshot() -> None:
     assert [key[1] for key in found[found["Action"] == "deleted"]["Key"]] == names
 
 
+@pytest.mark.parametrize(
+    ("rules", "expected"),
+    [
+        (
+            'namespace "*" { policy = "write" } namespace "prod" { policy = "read" }',
+            "submit jobs, run commands in allocations in all namespaces except prod; see jobs in namespace prod",
+        ),
+        (
+            'namespace "*" { policy = "read" } namespace "prod" { policy = "write" }',
+            "see jobs in all namespaces; submit jobs, run commands in allocations in namespace prod",
+        ),
+        (
+            'namespace "a" { variables { path "*" { capabilities = ["list"] } path "b" { capabilities = ["deny"] } } }',
+            "see the names of variables in namespace a, except b; nothing at b in namespace a",
+        ),
+    ],
+    ids=["narrower", "wider", "variables"],
+)
+def test_the_summary_of_a_policy_names_where_a_wildcard_does_not_apply(rules, expected):
+    policy = {"Name": "p1", "Rules": rules, "CreateIndex": 5}
+    (summary,) = snapkit.actions(samples.archive({"acl_policies": [policy]}))["Summary"]
+    assert summary == f"created policy p1: its tokens may {expected}"
+
+
 def test_a_policy_that_is_attached_to_a_job_names_the_job():
     attached = {"Namespace": "team-a", "JobID": "app"}
     policy = {"Name": "p1", "Rules": 'namespace "team-b" { policy = "read" }', "JobACL": attached, "CreateIndex": 5}
