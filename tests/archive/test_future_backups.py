@@ -6,6 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 import snapkit
+from snapkit.emulator.served_states import Days
 from snapkit.restore.newest_backup_of_cluster import newest_first
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, made, written
@@ -41,6 +42,7 @@ def test_the_newest_backup_is_the_last_that_was_taken(name, tmp_path):
     with snapkit.Backups(tmp_path, newest=1) as backups:
         assert backups[-1].meta.source == files[-1]
     assert [backup.name for backup in newest_first(str(tmp_path), None)] == files[::-1]  # for the runbooks
+    assert Days(files, None, serve=None).chosen.source == files[-1]
 
 
 @pytest.mark.parametrize("name", list(SERIES)[:5])

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import shutil
 import warnings
 
 import pytest
@@ -62,8 +63,9 @@ def test_a_command_has_the_notes_of_the_function(command, unpacked, tmp_path):
         assert [note for note in notes_of(command, source) if str(source) in note] == expected
 
 
-def test_python_notes_the_writes_that_are_only_in_the_log():
-    server = data_directory("v2.0.5")
+def test_python_notes_the_writes_that_are_only_in_the_log(tmp_path):
+    server = shutil.copytree(data_directory("v2.0.5"), tmp_path / "data")
+    shutil.rmtree(max(server.glob("server/raft/snapshots/*"), key=lambda path: int(path.name.split("-")[1])))
     [note] = [note for note in warnings_of(FUNCTIONS["open"], server) if "only in this Raft log" in note]
     assert note in notes_of("inspect", server)
 

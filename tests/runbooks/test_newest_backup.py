@@ -168,15 +168,19 @@ def test_a_backup_for_another_key_blocks_the_directory_but_not_a_file(cluster):
     assert run("recover", "prod/nomad-1.snap.age", "jobs/shop/web", "--to", "files").status == 0
 
 
-@pytest.mark.parametrize(("first_time", "warns"), [(1_795_000_000_000, False), (1_895_000_000_000, True)])
-def test_recover_warns_of_a_backup_that_a_fast_clock_has_dated(first_time, warns):
+@pytest.mark.parametrize(
+    ("first_time", "is_refused"), [(1_695_000_000_000, False), (1_697_000_000_000, True), (8_000_000_000_000, False)]
+)
+def test_recover_does_not_take_a_backup_that_a_fast_clock_has_dated(first_time, is_refused):
     state = forge.state(samples.records("acl_policies", {"Name": "team", "Rules": ""}))
     servers = {"Servers": [{"ID": "s1", "Address": "10.0.0.1:4647", "Suffrage": 0}]}
     Path("prod").mkdir()
-    for index, time in ((10, first_time), (20, 1_796_000_000_000)):
+    for index, time in ((10, first_time), (20, 1_696_000_000_000)):
         meta = forge.meta_json(len(state), ID=f"2-{index}-{time}", Index=index, Configuration=servers)
         Path(f"prod/{index}.snap").write_bytes(forge.archive(state, meta))
-    assert ("A clock was wrong" in run("recover", "prod", "acl_policies/team", "--to", "files").err) == warns
+    ran = run("recover", "prod", "acl_policies/team", "--to", "files")
+    assert ran.status == (2 if is_refused else 0)
+    assert ("A clock was wrong" if is_refused else "prod/20.snap is the latest") in ran.err
 
 
 @pytest.mark.parametrize("has_key", [True, False])

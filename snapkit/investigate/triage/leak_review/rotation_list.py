@@ -59,7 +59,6 @@ class Rotation(NamedTuple):
 
 
 @normalize_arguments
-@normalize_arguments
 def rotation_list(
     *snapshots: Snapshots, log: LogSource | None = None, token: str | None = None, now: datetime | None = None
 ) -> pd.DataFrame:
