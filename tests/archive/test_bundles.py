@@ -127,7 +127,7 @@ def test_the_archives_of_a_client_are_no_failed_saves(tmp_path):
     settings = {"nomad.hcl": b"client {}"}
     written(tmp_path / "node-1", "backup-20261101.tgz", bundle(settings | {"nomad.snap": day(1)}))
     written(tmp_path / "node-4", "backup-20261101.tgz", bundle(settings))
-    assert run("fleet", "check", tmp_path).status == 0
+    assert run("fleet", "check", tmp_path, "--now", "2026-11-03").status == 0
     written(tmp_path / "node-1", "backup-20261102.tgz", bundle(settings))
     assert run("verify", tmp_path).status == 1
 
