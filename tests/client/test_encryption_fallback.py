@@ -7,14 +7,13 @@ from pathlib import Path
 import fsspec
 import pyrage
 import pytest
-from cryptography.hazmat.primitives.asymmetric import ed25519
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 import snapkit
 from snapkit.client import encryption_fallback
 from tests.cli import failed, run
 from tests.client.raw import http
 from tests.conftest import error_of, path_of
+from tests.support.backup_keys import ssh_pair
 
 pytestmark = pytest.mark.essential
 
@@ -114,12 +113,6 @@ def test_plaintext_goes_home_if_the_working_directory_can_not_be_written(tmp_pat
     Path("prod").rmdir()
     (tmp_path / "work").rmdir()  # Permissions would not stop root.
     assert_kept(failed(run("save", "memory://offsite/a.snap.age")), tmp_path / "home")
-
-
-def ssh_pair():
-    private = ed25519.Ed25519PrivateKey.generate()
-    text = private.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
-    return text.decode(), private.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode()
 
 
 @pytest.mark.parametrize("is_file", [True, False])

@@ -17,6 +17,7 @@ from tests.cli import run
 from tests.investigate.fleet.series import made, written
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.support import forge, samples
+from tests.support.backup_keys import ssh_pair
 
 pytestmark = pytest.mark.usefixtures("operator")
 
@@ -203,6 +204,17 @@ def test_a_restore_finishes_with_a_backup_that_could_not_be_encrypted(cluster):
     assert (verdict.status, kept.suffixes[-2:]) == ("warning", [".unencrypted", ".snap"])
     assert "It is plaintext" in verdict.text
     assert f"NOT encrypted, and was saved only as {kept.absolute()}" in repr(runbook.finish())
+
+
+def test_a_restore_with_an_ssh_identity_ends_with_a_backup_too(cluster, monkeypatch):
+    private, public = ssh_pair()
+    Path("a.snap.age").write_bytes(pyrage.encrypt(THURSDAY.read_bytes(), [pyrage.ssh.Recipient.from_str(public)]))
+    monkeypatch.setenv("SNAPKIT_IDENTITY", private)
+    runbook = connected(snapkit.RestoreCluster, cluster, "a.snap.age", confirm=CONFIRM, work="work")
+    runbook.choose_backup(), runbook.plan(accept="preflight.data-lost"), runbook.restore()
+    assert runbook.save_backup().status == "warning"
+    assert len(list(Path("work").glob("*.unencrypted.snap"))) == 1
+    assert "Correct `encrypt_to`" in repr(runbook.finish())
 
 
 @pytest.mark.essential

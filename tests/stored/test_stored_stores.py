@@ -113,7 +113,8 @@ def test_problems_that_an_earlier_release_reported_are_known(public_path):
         Path(shutil.copy(backup, public_path)).chmod(0o644)  # The mode is the problem.
 
     def check(only_new: bool = True) -> Any:
-        return check_backups(snapkit.Catalog(public_path, store="fleet"), only_new=only_new, fail_on="warning")
+        catalog = snapkit.Catalog(public_path, store="fleet")
+        return check_backups(catalog, only_new=only_new, fail_on="warning", max_age="900000h")
 
     first = check()
     assert (first.status, first.known) == (1, frozenset())
