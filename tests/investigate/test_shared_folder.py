@@ -121,7 +121,8 @@ def test_an_unreadable_left_out_backup_is_a_warning_and_no_refusal(files, monkey
 
     monkeypatch.setattr(ranking, "ClusterActions", fail_on_left_out)
     ran = run("triage", *files(DRILL_LAST), "--json")
-    assert (ran.status, "p4.snap could not be examined" in ran.err) == (0, True)
+    assert (ran.status, "p4.snap could not be examined" in ran.err) == (1, True)  # The older shells are still there.
+    assert snapkit.triage(files(DRILL_LAST), rules=[]).exit_status == 2
 
 
 @pytest.mark.parametrize("names", ["n8 n9", "n7 n8 n9"])

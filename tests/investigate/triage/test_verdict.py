@@ -95,6 +95,11 @@ def test_a_log_shows_a_repair_after_the_last_snapshot(later, status) -> None:
     assert triage(series[:2], log=Log(log._stored, series[:2])).exit_status == status
 
 
+def test_a_new_error_comes_before_an_old_attack() -> None:
+    found = triage(snapshots(job(sh=f"{MINER}; {SHELL}"), job("other", sh=MINER)))
+    assert found.findings["Place"].tolist() == ["jobs/default/other", "jobs/default/web"]
+
+
 def test_an_old_attack_leads_before_a_new_warning(tmp_path) -> None:
     folder = saved(tmp_path, [ATTACK, job("other", config={"privileged": True})])
     found = triage(folder)
@@ -162,6 +167,13 @@ def damaged_server(tmp_path):
 def test_a_damaged_log_makes_the_answer_incomplete(damaged_server) -> None:
     with pytest.warns(SeriesWarning):
         assert_incomplete(triage(DATA / "who-did-it" / "*.snap", log=damaged_server), "The Raft log is damaged.")
+
+
+@pytest.mark.filterwarnings("ignore::snapkit.snapshot.series_arguments.SeriesWarning")
+def test_why_notes_a_damaged_log(damaged_server) -> None:
+    note = "The Raft log is damaged, so changes and their authors may be missing."
+    for log, has_note in ((damaged_server, True), (DATA / "who-did-it" / "server", False)):
+        assert (note in snapkit.why("shop/web", DATA / "who-did-it" / "*.snap", log=log).to_text()) == has_note
 
 
 def test_the_command_exits_with_2_for_a_damaged_log(damaged_server) -> None:
