@@ -263,6 +263,7 @@ def test_times_and_hashes_of_tokens_equal_the_api(archive: str, opened: Open) ->
 
 
 @pytest.mark.parametrize("archive", with_oracle("api"))
+@pytest.mark.filterwarnings("ignore:Not searched")  # Before Nomad 1.9, a snapshot lacks the keys of its variables.
 def test_tokens_of_real_clusters_are_masked(archive: str, opened: Open) -> None:
     cluster = archive.partition("/")[0]
     known = [json.loads((ORACLES / cluster / "bootstrap.json").read_text())]

@@ -16,6 +16,8 @@ from tests.security.investigations import holds
 from tests.support import samples
 from tests.tools.fuzz import one
 
+pytestmark = pytest.mark.filterwarnings("ignore:Not searched")  # A changed variable can't be decrypted.
+
 CORPUS = sorted((ROOT / "tests" / "security" / "corpus").iterdir())
 SHARES = 8
 

@@ -24,6 +24,8 @@ from tests.support import capped, forge
 from tests.support.odd_input import SMALL, odd_records, real_state, says_what_and_where
 from tests.support.tables import all_tables
 
+pytestmark = pytest.mark.filterwarnings("ignore:Not searched")  # A changed variable can't be decrypted.
+
 
 def operations(snap: snapkit.Snapshot) -> list[Callable[[], Any]]:
     """Return all ways to read a snapshot."""

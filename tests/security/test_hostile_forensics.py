@@ -11,6 +11,8 @@ from tests.security.investigations import holds
 from tests.support import forge
 from tests.support.odd_input import odd_records, real_state
 
+pytestmark = pytest.mark.filterwarnings("ignore:Not searched")  # A changed variable can't be decrypted.
+
 
 @pytest.mark.slow
 @settings(max_examples=20)
