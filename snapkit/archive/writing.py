@@ -10,7 +10,7 @@ from typing import IO, Any
 
 from isal import isal_zlib
 
-from snapkit._internal.files import atomic
+from snapkit._internal.files import atomic, refuse_encrypted_name
 from snapkit.archive.format.targz import go_header
 from snapkit.archive.io.pipes import in_background
 from snapkit.archive.io.spool import Spool
@@ -27,6 +27,7 @@ def write(
     overwrite: bool = False,
 ) -> None:
     """Write an archive that a real server restores. `state`: state.bin in chunks. `size`: its bytes, if known."""
+    refuse_encrypted_name(target)
     with atomic(target, overwrite) as file:
         write_to(file, meta, state, size)
 

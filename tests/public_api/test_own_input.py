@@ -1,4 +1,4 @@
-"""No function overwrites its own input, even with `overwrite=True`."""
+"""No function overwrites its own input, even with `overwrite=True`, or writes plaintext as `*.age`."""
 
 import shutil
 from pathlib import Path
@@ -57,6 +57,13 @@ def test_an_open_snapshot_keeps_its_file(backup, tmp_path, name, form):
             backup = source / "state.bin"
         with snapkit.open(source) as snap:
             assert_refused(backup, lambda: WITH_A_SNAPSHOT[name](snap, backup))
+
+
+@pytest.mark.parametrize("name", WITH_A_SNAPSHOT)
+def test_plaintext_gets_no_name_of_an_encrypted_file(backup, tmp_path, name):
+    with snapkit.open(backup) as snap, pytest.raises(snapkit.SnapshotError, match="not encrypted"):
+        WITH_A_SNAPSHOT[name](snap, tmp_path / "copy.snap.age")
+    assert list(tmp_path.iterdir()) == [backup]
 
 
 def test_a_rebuild_keeps_its_raft_log(tmp_path):
