@@ -123,12 +123,8 @@ def test_on_tuesday_the_policy_shop_deploy_covers_all_namespaces(week: dict[str,
     assert objects(between(week, "tuesday"), "acl_policies", "changed") == {"shop-deploy"}
     widened = rights_changes(week["monday"], week["tuesday"], [("policy", "shop-deploy")])
     submit = widened[(widened["Capability"] == "submit-job") & (widened["Change"] == "added")]
-    assert set(submit["Name"]) == {
-        "*",
-        "batch",
-        "default",
-        "payments",
-    }  # It already had this right in the namespace shop.
+    # It already had this right in the namespace shop.
+    assert set(submit["Name"]) == {"*", "batch", "default", "payments"}
 
 
 def test_on_tuesday_a_variable_changes_and_another_is_deleted(week: dict[str, snapkit.Snapshot]) -> None:

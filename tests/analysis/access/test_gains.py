@@ -14,7 +14,7 @@ from snapkit.analysis.access.permission_changes import with_equivalents
 from snapkit.analysis.access.policy_parser import parse_rules
 from snapkit.investigate.report.handout import handout
 from tests.analysis.access.acl_records import ROOT, policy, token
-from tests.analysis.access.test_permission_changes import BLOCKS, LEVELS, NAMESPACES, OTHERS, PATHS, namespace
+from tests.analysis.access.policy_rules import BLOCKS, LEVELS, NAMESPACES, OTHERS, PATHS, namespace
 from tests.cli import run
 from tests.support import samples
 from tests.support.html_tables import Page

@@ -105,6 +105,7 @@ def test_logins_gain_and_lose_what_the_rows_say(tmp_path):
             "one audience": ("removed", lambda: method(BoundAudiences=["nomad"])),
             "management": ("added", lambda: bind("root", "management", "")),
             "no auth method": ("removed", lambda: admin.delete("/v1/acl/auth-method/sso")),
+            "it is back, and so are its rules": ("added", method),
         }
         before, had = admin.save(tmp_path / "first.snap").path, allowed_requests(server.address, keys)
         for number, (name, (expected, write)) in enumerate(steps.items()):
@@ -114,4 +115,5 @@ def test_logins_gain_and_lose_what_the_rows_say(tmp_path):
             assert ("added" * bool(has - had) + "removed" * bool(had - has)) == expected, name
             assert "".join(set(rows["Change"])) == expected, name
             before, had = after, has
-        assert "login" not in set(snapkit.who_could(after, "management")["Type"]), "its rules remain, without effect"
+            is_listed = "login" in set(snapkit.who_could(after, "management").query("Could == 'yes'")["Type"])
+            assert is_listed == any(path == "/v1/acl/tokens" for _, path in has), name

@@ -1,6 +1,5 @@
 """What a change of rules now allows and no longer allows."""
 
-import json
 from itertools import product
 
 import pytest
@@ -17,20 +16,8 @@ from snapkit.analysis.access.permission_changes import compare_acls, compare_pol
 from snapkit.analysis.access.policy_parser import parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT, MANAGEMENT, SCOPES
 from snapkit.analysis.access.who import rights_changes
+from tests.analysis.access.policy_rules import BLOCKS, NAMESPACES, OTHERS, PATHS, namespace
 from tests.support import samples
-
-NAMESPACES = ("default", "shop", "prod-us", "prod-eu", "prod-db-eu", "test-eu")
-PATHS = ("motd", "db/main", "db/keys/a", "db/keys/tls", "db/tls", "db/a/tls", "web/tls")
-LEVELS = ("read", "write", "deny")
-
-
-def namespace(name, level="", capabilities=(), paths=None):
-    body = f'policy = "{level}"\n' if level else ""
-    body += f"capabilities = {json.dumps(list(capabilities))}\n"
-    if paths:
-        blocks = [f'path "{path}" {{ capabilities = {json.dumps(each)} }}\n' for path, each in paths.items()]
-        body += f"variables {{\n{''.join(blocks)}}}\n"
-    return f'namespace "{name}" {{\n{body}}}\n'
 
 
 def acl(rules):
@@ -138,18 +125,6 @@ def test_only_rules_that_overlap_are_too_complex(monkeypatch):
     assert change.lines(None)[-1:] == change.caveats()
 
 
-BLOCKS = st.builds(
-    namespace,
-    st.sampled_from(("*", "prod-*", "*-eu", "prod-eu", "shop")),
-    st.sampled_from(("", "scale", *LEVELS)),
-    st.lists(st.sampled_from(("read-logs", "read-fs", "alloc-exec", "submit-job", "list-jobs")), max_size=2),
-    st.dictionaries(
-        st.sampled_from(("*", "db/*", "db/keys/*", "*/tls", "db/main")),
-        st.lists(st.sampled_from(("list", *LEVELS)), min_size=1, max_size=2),
-        max_size=2,
-    ),
-)
-OTHERS = st.builds('{} {{ policy = "{}" }}\n'.format, st.sampled_from(("node", "operator")), st.sampled_from(LEVELS))
 RULES = st.lists(st.one_of(BLOCKS, BLOCKS, BLOCKS, OTHERS), max_size=3).map("".join)
 
 
