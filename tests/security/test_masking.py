@@ -50,6 +50,7 @@ def files_say(folder: Path) -> str:
     return "".join(path.read_text("latin-1") for path in folder.rglob("*") if path.is_file())
 
 
+@pytest.mark.filterwarnings("ignore:Not searched")  # The variables are made up.
 @settings(max_examples=1)
 @given(st.lists(SECRET, min_size=2, max_size=2, unique=True))
 def test_the_library_shows_no_secrets(
@@ -90,7 +91,7 @@ COMMANDS: tuple[Callable[[str, Path], tuple[object, ...]], ...] = (
     lambda path, _: ("inspect", path),
     lambda path, _: ("show", path, "nodes", "--json"),
     lambda path, _: ("show", path, "acl_tokens", "--columns", "SecretID"),
-    lambda path, _: ("search", path, "ID"),
+    lambda path, _: ("search", path, "jkw79"),
     lambda path, _: ("verify", path, "--json"),
     lambda path, _: ("timeline", path),
     lambda path, _: ("sizes", path),
