@@ -6,6 +6,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from snapkit._internal.files import path_is_file
 from snapkit.archive.wrappers.sniffing import is_doubtful, sniff_stream
 from snapkit.errors import SnapshotError
 
@@ -14,7 +15,7 @@ def refuse_backup(path: str | os.PathLike[str]) -> None:
     """Check that a file that is about to be replaced is no snapshot and no Raft log, also under another name."""
     file, header = Path(path), None
     with suppress(OSError, ValueError):  # Writing reports that.
-        if file.is_file() and file.stat().st_size:
+        if path_is_file(file) and file.stat().st_size:
             with file.open("rb") as stream:
                 header = sniff_stream(stream)
     if header is not None and is_doubtful(file.name, header):

@@ -14,6 +14,7 @@ from snapkit._internal.files import (
     is_file_descriptor,
     path_exists,
     path_is_dir,
+    path_is_file,
     temporary_name,
     with_slashes,
 )
@@ -60,7 +61,7 @@ def _candidates(target: str) -> Iterator[Path]:
                 local.mkdir(parents=True, exist_ok=True)
         if path_is_dir(local):
             yield local
-        elif not path_exists(local) or (local.is_file() and not is_file_descriptor(local)):  # not /dev/stdout
+        elif not path_exists(local) or (path_is_file(local) and not is_file_descriptor(local)):  # not /dev/stdout
             yield local.parent
     yield Path()
     with suppress(RuntimeError):  # The user has no home directory.

@@ -1,4 +1,4 @@
-"""Finds the auth methods with which nobody can log in. Nomad deletes a method's binding rules together with it."""
+"""Finds the recovered auth methods with which nobody can log in, because they have no binding rule."""
 
 from __future__ import annotations
 
