@@ -14,7 +14,7 @@ from snapkit._internal.schema.codec import as_list, maps
 from snapkit.analysis.indicators.definitions import Indicator, public
 from snapkit.analysis.records.excerpts import Excerpt
 
-_TRUE = (True, "true", "1")  # A client converts these strings to a boolean.
+_TRUE = ("true", "1")  # A client converts these strings to a boolean. Another letter case is still an attempt.
 _UNCONFINED = re.compile(r"(seccomp|apparmor|systempaths|label)[=:](?:type:)?unconfined(?:_t)?")
 _DANGEROUS_CAPABILITY = re.compile(
     r"(?i)(?:cap_)?(?:all|bpf|sys_(?:admin|ptrace|module|rawio|time)|net_(?:admin|raw)|dac_(?:override|read_search))"
@@ -65,7 +65,7 @@ def host_access(config: Mapping[str, Any], path: str) -> Iterator[Indicator]:
 
 def _isolation_removed(config: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield each option that removes a part of a container's isolation, and the setting in one spelling."""
-    if config.get("privileged") in _TRUE:
+    if str(config.get("privileged")).lower() in _TRUE:
         yield "privileged", "privileged true"
     for option in ("ipc_mode", "pid_mode"):
         if config.get(option) == "host":

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 import snapkit
-from tests.investigate.why.test_why import NODE, job, running
+from tests.investigate.why.made_records import NODE, job, running
 from tests.support import forge, samples
 
 TOOK_IT = "job rival was registered"
