@@ -20,7 +20,7 @@ from snapkit._internal.schema.codec import unpack
 from snapkit._internal.schema.types import BY_BYTE
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.object_effects import Effect
-from snapkit.snapshot import Snapshot
+from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.training.answers import Feedback, Name, Solution, file_name, judge_answer, name, only, record_name, text_of
 from snapkit.training.exercise_files import DAYS, shelf
 from snapkit.training.learner import ExerciseContent, Question
@@ -93,7 +93,7 @@ def _damaged_backups(exercise: Any) -> Iterator[Solution]:
 
 def _can_open(path: Path) -> bool:
     try:
-        snapkit.open(path).close()
+        open_snapshot(path).close()  # without its notes, which would give answers away
     except SnapshotError:
         return False
     return True
