@@ -82,7 +82,7 @@ def test_a_store_is_continued():
     Path("backups/wednesday.snap").write_bytes(backup(2))
     catalog = Catalog("backups", store=STORE, workers=1)
     for tag in (PLAIN_TAG, TAG_WITH_CREDENTIAL):
-        found = catalog.sql(f"SELECT File FROM services WHERE list_contains(Tags::VARCHAR[], '{tag}') ORDER BY 1")
+        found = catalog.sql(f"SELECT File FROM services WHERE list_contains(Tags::JSON::VARCHAR[], '{tag}') ORDER BY 1")
         assert list(found["File"]) == ["backups/tuesday.snap", "backups/wednesday.snap"]
     assert not has_secret(STORE)
 

@@ -82,11 +82,18 @@ def copy_masked(old: Connection, writer: Writer, mask: Mask) -> None:
     for table in tables:
         columns = (record_schema(BY_TABLE[table]) if table in BY_TABLE else row_schema(table)).names
         outdated: set[int] = set()
-        for batch in old.sql(f'FROM records."{table}"').to_arrow_reader(BATCH):
+        for batch in _batches_of(old, table):
             rows = pa.Table.from_batches([batch]).select([name for name in columns if name in batch.schema.names])
             outdated |= _add_masked(writer, table, rows, remasker)
         if outdated:
             writer.forget_records(table, outdated)
+
+
+def _batches_of(connection: Connection, table: str) -> pa.RecordBatchReader:
+    rows = connection.sql(f'FROM records."{table}"')
+    if hasattr(rows, "to_arrow_reader"):
+        return rows.to_arrow_reader(BATCH)
+    return rows.fetch_arrow_reader(BATCH)  # its name in DuckDB 1.2, which is deprecated in newer releases
 
 
 def remove(directory: Path) -> None:
