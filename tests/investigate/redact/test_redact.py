@@ -251,6 +251,7 @@ def test_the_share_profile_keeps_exactly_the_listed_fields(tmp_path: Path) -> No
     found = survivors(target, places)
     gone = {place for place in places.values() if place.startswith(("WrappedKey.", "v2.", "structpb."))}
     gone |= {"VariableEncrypted.KeyID"}  # This field has no canary.
+    gone |= {"ServiceRegistration.Address"}  # It is kept only if it is an IP address.
     whole = {
         place.removesuffix(" (names)") if place.removesuffix(" (names)") in published() else place for place in found
     }
