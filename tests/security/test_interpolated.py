@@ -1,14 +1,18 @@
 """What a client has interpolated into registrations and task events is in no default output, and in no copy."""
 
+import json
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
 
 import snapkit
 from snapkit._internal.schema.codec import pack
 from snapkit.analysis.log.written_objects import request_json
+from snapkit.investigate.fleet.old_masks import Remasker
 from snapkit.snapshot.secrets import masker
 from tests.cli import run
+from tests.support import samples
 
 from .interpolated import PLAIN_TAG, SECRET, backup
 
@@ -83,3 +87,51 @@ def test_an_update_in_the_raft_log_is_masked_without_its_job(message):
     shown = str(request_json({"Alloc": pack([update])}, masker()))
     assert message[:9] in shown
     assert SECRET not in shown
+
+
+#: What Nomad 1.11.3 has recorded for a variable from a template.
+DRIVER_ERRORS = (
+    ({"command": "/opt/${S}/run"}, "failed to launch command: file /opt/Zq7-wombat-91x/run not found under path /t"),
+    ({"cap_add": ["${S}"]}, "failed driver config validation: capabilities not supported by system: zq7-wombat-91x"),
+    ({"pid_mode": "${S}"}, 'failed driver config validation: pid_mode must be "host", got "Zq7-wombat-91x"'),
+)
+
+
+def failed_task(config, message, *, has_template=True):
+    task = {"Name": "app", "Config": config, "Templates": [{"DestPath": "secrets/env", "Envvars": has_template}]}
+    job = {"Namespace": "default", "ID": "web", "TaskGroups": [{"Name": "front", "Tasks": [task]}]}
+    states = {"app": {"Events": [{"Type": "Driver Failure", "DisplayMessage": message}]}}
+    alloc = {"ID": "a", "Namespace": "default", "JobID": "web", "TaskGroup": "front", "Job": job, "TaskStates": states}
+    return samples.archive({"allocs": [alloc]})
+
+
+@pytest.mark.essential(cases=1)
+@pytest.mark.parametrize(("config", "message"), DRIVER_ERRORS)
+def test_a_value_from_a_template_is_not_in_the_error_of_a_driver(config, message):
+    original = failed_task(config, message)
+    [shown] = snapkit.open(original).task_events["Message"]
+    assert shown.startswith("failed ")
+    assert SECRET not in shown
+    snapkit.redact_snapshot(original, "copy.snap")
+    assert snapkit.open("copy.snap").search(SECRET, reveal=True).empty
+    assert snapkit.leaks("copy.snap", against=original).empty
+    assert "secret of the original" in set(snapkit.leaks(original, against=original)["Detector"])
+
+
+@pytest.mark.parametrize(("config", "message"), DRIVER_ERRORS)
+def test_the_migration_of_a_store_masks_such_a_value(config, message):
+    snap = snapkit.open(failed_task(config, message))
+    [alloc] = snap.objects("allocs")
+    alloc["TaskStates"]["app"]["Events"][0]["DisplayMessage"] = message  # as earlier releases have stored it
+    row = {"Job": json.dumps(alloc["Job"]), "TaskGroup": "front", "TaskStates": json.dumps(alloc["TaskStates"])}
+    remasker = Remasker(snap.mask, 3)
+    allocs, _ = remasker.rows("allocs", pa.Table.from_pylist([row]))
+    events, _ = remasker.rows("task_events", pa.table({"Message": [message]}))
+    assert SECRET not in str(allocs.to_pylist())
+    assert events["Message"].to_pylist() == list(snap.task_events["Message"])
+
+
+def test_an_error_stays_readable_if_no_value_comes_from_outside_the_job():
+    message = "failed to launch command: file /opt/app-1.2/run not found"
+    snap = snapkit.open(failed_task({"command": "/opt/${S}/run"}, message, has_template=False))
+    assert list(snap.task_events["Message"]) == [message]

@@ -172,7 +172,10 @@ def prefetch(chunks: Iterator[bytes]) -> Iterator[Iterator[bytes]]:
             queue.put(error)
 
     try:
-        threading.Thread(target=produce, name="snapkit-prefetch", daemon=True).start()
+        try:
+            threading.Thread(target=produce, name="snapkit-prefetch", daemon=True).start()
+        except RuntimeError as error:  # There is no room for its stack.
+            raise MemoryError from error
         yield _taken_from(queue)
     finally:
         ended.set()

@@ -4,7 +4,7 @@
 
 | format | unmasked |
 | --- | --- |
-| up to 3 | tags and custom addresses of registered services; in task events, mount passwords and names of checks |
+| up to 3 | tags and custom addresses of registered services; in task events, mount passwords and interpolated values |
 | 1 | also metadata, and some credentials |
 
 Format 1 also masked images, commands and templates as a whole, which can't be undone: `with_recovered_strings()` takes
@@ -19,20 +19,21 @@ from collections.abc import Callable, Iterable
 from functools import cache, lru_cache, partial
 from typing import Any, TypeAlias
 
+import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from snapkit._internal.schema.codec import hides_items, to_json
 from snapkit._internal.schema.credentials import MASKED, MOUNT_OPTIONS, Mask
 from snapkit._internal.schema.masking import entry_type, shown_text
-from snapkit._internal.schema.task_events import hide_check_name
+from snapkit._internal.schema.task_events import MAY_QUOTE, EventMasker
 from snapkit._internal.schema.types import ANY, BY_TABLE, Field, RecordType, Type, fields
 from snapkit.snapshot.fleet_store_tables import OTHER
 from snapkit.snapshot.tables import MAX_CACHED_JSON
 
 FIRST_FORMAT = 1  # The Parquet files before it have the same masks.
-#: A cell without a match has no password in mount options and no unhealthy check. So most JSON need not be parsed.
-_MAY_HAVE_SECRET = r"(?i)(pass\w*|secret)=|healthcheck: "
+#: A cell without a match has no password in mount options. So most JSON need not be parsed.
+_MAY_HAVE_SECRET = r"(?i)(pass\w*|secret)="
 _INTERPOLATED = ("tag", "address")  # the contents of the fields that a client interpolates
 #: The only column of the flat tables that has the messages of task events.
 _FLAT_FIELDS = {"task_events": {"Message": fields("TaskEvent")["DisplayMessage"]}}
@@ -52,12 +53,12 @@ class Remasker:
         assert mask is not None
         self._mask = mask
         self._version = version
-        self._check_messages: dict[str, str] = {}  # the messages whose name of a check needs a mask, and the results
+        self._messages: dict[str, str] = {}  # the messages of task events that need a further mask, and the results
 
     def rows(self, table: str, rows: pa.Table) -> tuple[pa.Table, set[int]]:
         """Return rows with the current masks, and the IDs of those that must be read from their backups again."""
         if table == "allocs":
-            self._collect_check_messages(rows)
+            self._collect_messages(rows)
         outdated = set()
         for name, field in _text_fields(table).items():
             if name not in rows.column_names or not self._may_change(rows[name], field):
@@ -73,16 +74,21 @@ class Remasker:
             rows = rows.set_column(rows.column_names.index(name), name, pa.array(cells, rows[name].type))
         return rows, outdated
 
-    def _collect_check_messages(self, allocs: pa.Table) -> None:
-        restarted = allocs.filter(pc.match_substring(allocs["TaskStates"], "healthcheck: "))
-        for alloc in restarted.select(["Job", "TaskGroup", "TaskStates"]).to_pylist():
-            names = _check_names(json.loads(alloc["Job"] or "{}"), alloc["TaskGroup"])
-            for message in _strings_in(json.loads(alloc["TaskStates"])):
-                if (hidden := hide_check_name(message, names, self._mask)) != message:
-                    self._check_messages[message] = hidden
+    def _collect_messages(self, allocs: pa.Table) -> None:
+        """Find the messages of task events that today's masking hides more of."""
+        events = EventMasker(self._mask, credentials=False)
+        failed = allocs.filter(pc.match_substring_regex(allocs["TaskStates"], MAY_QUOTE))
+        for row in failed.select(["Job", "TaskGroup", "TaskStates"]).to_pylist():
+            states = json.loads(row["TaskStates"])
+            alloc = {"Job": json.loads(row["Job"] or "{}"), "TaskGroup": row["TaskGroup"], "TaskStates": states}
+            masked = msgspec.msgpack.decode(events.record(msgspec.msgpack.encode(alloc)))["TaskStates"]
+            pairs = zip(_strings_in(states), _strings_in(masked), strict=True)
+            self._messages |= {message: hidden for message, hidden in pairs if hidden != message}
 
     def _may_change(self, column: pa.ChunkedArray, field: Field) -> bool:
         if self._version == FIRST_FORMAT or field.type.content in _INTERPOLATED:
+            return True
+        if self._messages and field.name in ("TaskStates", "DisplayMessage"):
             return True
         return bool(pc.any(pc.match_substring_regex(column, _MAY_HAVE_SECRET)).as_py())
 
@@ -93,7 +99,7 @@ class Remasker:
         return json.dumps(masked, ensure_ascii=False)
 
     def _masked_text(self, text: str, type_: Type, secret: bool) -> Any:
-        text = self._check_messages.get(text, text)
+        text = self._messages.get(text, text)
         if type_.content in _INTERPOLATED:
             return shown_text(text.encode(), type_, self._mask, secret)
         if self._version > FIRST_FORMAT:
@@ -114,20 +120,6 @@ def _text_fields(table: str) -> dict[str, Field]:
     known = {**fields(kind.struct), OTHER: Field(OTHER, ANY, OTHER, secret=True)}
     with_text = {name: field for name, field in known.items() if field.type.nested or field.type.kind == "string"}
     return {name: field for name, field in with_text.items() if name not in kind.key}
-
-
-def _check_names(job: Any, group: str) -> set[str]:
-    """Return the names of the checks in a group and its tasks."""
-    groups = [each for each in _items(job, "TaskGroups") if each.get("Name") == group]
-    owners = [*groups, *(task for each in groups for task in _items(each, "Tasks"))]
-    services = [service for owner in owners for service in _items(owner, "Services")]
-    return {str(check.get("Name")) for service in services for check in _items(service, "Checks")}
-
-
-def _items(parent: Any, name: str) -> list[dict[str, Any]]:
-    """Return the objects in a list. A malformed record can have any value in its place."""
-    items = parent.get(name) if isinstance(parent, dict) else None
-    return [item for item in items if isinstance(item, dict)] if isinstance(items, list) else []
 
 
 def _strings_in(value: Any) -> list[str]:

@@ -8,7 +8,7 @@ from functools import lru_cache
 from typing import Any
 
 from snapkit._internal.schema.codec import Buffer, maps, pack, text, unpack
-from snapkit._internal.schema.task_events import MAX_JOBS, parts_of
+from snapkit._internal.schema.task_events import MAX_JOBS, EventMasker, parts_of
 from snapkit._internal.schema.types import SENSITIVE, Type
 from snapkit.errors import RecordError
 from snapkit.investigate.redact.keywords import DEFAULTS
@@ -36,6 +36,8 @@ class EventRedactor:
 
         self._scanner = Scanner(classify)
         self._values_of = lru_cache(MAX_JOBS)(self._collect)
+        self._masked: set[bytes] = set()
+        self._masker = EventMasker(self._note_masked, credentials=False)
 
     def _collect(self, job: bytes) -> KnownSecrets:
         """Return the replaced values of a packed job, and their distinctive words. Those that it also keeps stay."""
@@ -58,6 +60,19 @@ class EventRedactor:
 
         self.record(alloc, collect)
         return values
+
+    def masked(self, alloc: Buffer) -> set[bytes]:
+        """Return the values that output masks in all events of a packed allocation, such as interpolated ones."""
+        self._masked.clear()
+        without_values = self._masker.record(alloc)
+        if without_values is alloc:
+            return set()
+        rest = bytes(parts_of(without_values).TaskStates).lower()
+        return {value for value in self._masked if len(value) >= MIN_LENGTH and value.lower() not in rest}
+
+    def _note_masked(self, value: bytes) -> str:
+        self._masked.add(value)
+        return "masked:" + "0" * 12
 
     def record(self, alloc: Buffer, replacement: Callable[[bytes], bytes]) -> Buffer:
         """Return a packed allocation with the quoted values replaced. Its reader reports any damage."""
