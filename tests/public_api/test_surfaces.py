@@ -101,7 +101,7 @@ def questions(draw):
     config = "TaskGroups.Tasks.Config"
 
     def on_the_day(job):
-        return 0 <= job["submitted"] < 24 * 3600 if sign == "=" else test(job["submitted"], 0)
+        return test(job["submitted"] // (24 * 3600) if sign in ("=", "<=") else job["submitted"], 0)
 
     choices = [
         (config + setting, sign, literal, lambda job: compares(job["setting"], sign, literal)),
@@ -144,7 +144,11 @@ def test_each_surface_agrees_with_plain_python(jobs, asked):
             expected = {f"j{n}" for n, job in enumerate(jobs) if question.holds(job) != question.is_negated}
 
             shown = run("show", file, "jobs", "--json", "--columns", question.path, "--where", text)
-            assert {row["ID"] for row in json.loads(shown.out)} == expected, text
+            if shown.status == 2:  # No stored value is of the literal's kind.
+                assert "can't be compared" in shown.err
+                assert not any(map(question.holds, jobs)), text
+            else:
+                assert {row["ID"] for row in json.loads(shown.out)} == expected, text
 
             for column in (question.path.partition(".")[0], question.path):
                 rows = snapshot.table("jobs", [column], reveal=True)
