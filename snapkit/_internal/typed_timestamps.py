@@ -55,4 +55,4 @@ def _is_unambiguous(text: str) -> bool:
     if shape == "nnY":
         first, second = map(int, numbers[:2])
         return first == second or max(first, second) > 12
-    return False
+    return shape == "nnn" and int(numbers[0]) <= 12 < int(numbers[1])  # Only 12/17/26 has no month in the middle.

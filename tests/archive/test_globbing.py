@@ -71,12 +71,12 @@ def test_a_deep_tree_ends_in_a_result_or_one_error(depth, status, tmp_path, monk
 
 
 @pytest.mark.parametrize(("name", "data"), [("a.snap.gpg", GNUPG), ("a.snap.age", AGE)], ids=["gpg", "age"])
-def test_an_encrypted_file_is_a_note_only_beside_a_good_backup(name, data, tmp_path):
+def test_only_a_file_of_another_tool_is_a_note_beside_a_good_backup(name, data, tmp_path):
     encrypted = written(tmp_path / "offsite", name, data)
     assert run("verify", tmp_path).status == 2
     good = written(tmp_path, "a.snap", day(1))
     done = run("verify", tmp_path)
-    assert (done.status, name in done.err) == (0, True)
+    assert (done.status, name in done.out + done.err) == (0 if data is GNUPG else 2, True)
     assert run("verify", good, encrypted).status != 0
     assert run("verify", good, encrypted.parent).status == 2
 

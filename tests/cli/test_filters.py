@@ -115,7 +115,7 @@ def test_a_file_name_in_the_encoding_of_an_old_windows_is_no_obstacle(arguments,
 def test_a_value_that_nothing_can_be_compared_with_is_refused() -> None:
     ran = run("show", FRIDAY, "nodes", "--where", "Attributes.nomad.version > 1.9")
     assert ran.status == 2
-    assert "versions need quotes" in ran.err
+    assert "version needs quotes" in ran.err
 
 
 def test_a_list_without_a_match_gets_one_note() -> None:

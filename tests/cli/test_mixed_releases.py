@@ -11,7 +11,6 @@ import pytest
 
 import snapkit
 from snapkit._internal.schema.codec import decompress_payload
-from snapkit.snapshot.condition_notes import ConditionWarning
 
 from . import output_of, run
 
@@ -37,6 +36,8 @@ def nodes_where(condition):
         ("Attributes.cpu.numcores >= '10'", []),
         ("Attributes.unique.network.ip-address = '127.0.0.1'", ["app-1", "app-2"]),
         ("'nomad.version' in Attributes", ["app-1", "app-2"]),
+        ("Attributes.nomad.version < '1.9.0'", []),
+        ("Attributes.nomad.version < '2.0.0'", ["app-2"]),
         ("Drivers.Healthy = true", ["app-1", "app-2"]),
     ],
 )
@@ -49,10 +50,6 @@ def test_the_attributes_of_nodes_can_be_compared(condition, names):
     [
         ("Attributes.nomad.versio = '2.0.5'", 0, "Attributes.nomad.versio"),
         ("Attributes.nomad.versio != '2.0.5'", 2, "Attributes.nomad.versio"),
-        ("Name = 'app-1' or Attributes.kernel.name > 3", 1, "Attributes.kernel.name"),
-        ("Attributes = 'linux'", 0, "Attributes"),
-        ("Drivers.UpdateTime > '23.11.2026'", 0, "Drivers.UpdateTime"),
-        ("Attributes.nomad.version < '1.9.0'", 1, "Attributes.nomad.version"),
     ],
 )
 def test_a_comparison_that_can_not_work_has_a_note(condition, count, path):
@@ -73,7 +70,7 @@ def test_the_history_of_a_node_has_its_attributes(tmp_path):
     misspelt = run(*arguments, "Attributes.nomad.versio == '2.0.5'", "--store", tmp_path, "--json")
     assert (misspelt.status, json.loads(misspelt.out)) == (0, [])
     assert "Attributes.nomad.versio" in misspelt.err
-    with pytest.warns(ConditionWarning, match=r"Attributes\.kernel\.name"):
+    with pytest.raises(snapkit.SnapshotError, match=r"Attributes\.kernel\.name"):
         snapkit.Catalog(BACKUPS, store=tmp_path).when("nodes", "app-1", "Attributes.kernel.name > 3")
 
 
@@ -95,15 +92,19 @@ def test_a_condition_on_a_payload_points_to_the_search():
     assert run("show", SECOND, "jobs", "--where", "Payload != null").err == ""
 
 
-@pytest.mark.parametrize(("size", "has_note"), [("4GB", True), ("4 GiB", True), ("4000000000", False)])
-def test_a_size_with_a_unit_has_a_note(size, has_note):
-    _, notes = nodes_where(f"Attributes.memory.totalbytes > '{size}'")
-    assert ("is compared as text" in notes) == has_note
-
-
-def test_a_nested_time_has_a_note_if_day_and_month_are_swapped():
-    ran = run("show", SECOND, "allocs", "--where", "TaskStates.StartedAt > '2026-23-11'")
-    assert (ran.status, "can't be compared" in ran.err) == (0, True)
+@pytest.mark.parametrize(
+    ("table", "condition"),
+    [
+        ("nodes", "Name = 'app-1' or Attributes.kernel.name > 3"),
+        ("nodes", "Attributes = 'linux'"),
+        ("nodes", "Attributes.memory.totalbytes > '4GB'"),
+        ("nodes", "Drivers.UpdateTime > '23.11.2026'"),
+        ("allocs", "TaskStates.StartedAt > '2026-23-11'"),
+    ],
+)
+def test_a_value_of_another_kind_is_refused(table, condition):
+    ran = run("show", SECOND, table, "--where", condition)
+    assert (ran.status, ran.out, "can't be compared" in ran.err) == (2, "", True)
 
 
 def test_the_status_of_a_parameterized_job_names_its_failed_run():

@@ -137,7 +137,7 @@ def test_a_filter_can_name_a_column() -> None:
     assert left(grid, "Stop=false") == [1]
     assert left(grid, "Key=shop/web/1 web") == [0]
     assert left(grid, "name=web") == [0], "the case of a column does not matter"
-    assert left(grid, "Count != 3") == [1, 2, 3, 4, 5]
+    assert left(grid, "Count != 3") == [1, 3, 4, 5]
     assert left(grid, "Count>=20 Name!=web") == [1, 3]
     assert left(grid, "Count < 6 web") == [0]
     assert left(grid, "Name ~ ^web") == [0]

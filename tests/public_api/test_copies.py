@@ -62,7 +62,13 @@ def test_a_command_on_a_series_answers_as_without_the_copy(command, source):
     assert f"{COPY} (redacted copy)" in ran.err
 
 
-@pytest.mark.parametrize("command", ["inspect {} --json", "show {} jobs --json", "search {} web --json"])
+def test_a_search_of_a_directory_reads_only_the_originals():
+    ran = run("search", "b", "web", "--json")
+    assert {row["File"] for row in json.loads(ran.out)} == set(ORIGINALS)
+    assert f"{COPY} (redacted copy)" in ran.err
+
+
+@pytest.mark.parametrize("command", ["inspect {} --json", "show {} jobs --json"])
 def test_a_command_on_one_snapshot_takes_the_newest_original(command):
     ran = run(*command.format("b").split())
     assert ran.out == run(*command.format(ORIGINALS[1]).split()).out

@@ -34,6 +34,7 @@ def test_a_time_with_several_readings_is_refused(value):
     [
         *("2027-01-13 09:35", "2027/1/13 09:35", "2027.01.13 9:35 AM", "13.01.2027 09:35", "1/13/2027 09:35"),
         *("13-01-2027 10:35 +0100", "13 Jan 2027 09:35", "January 13, 2027 09:35 UTC", "2027-Jan-13 04:35-05:00"),
+        "01/13/27 09:35",
     ],
 )
 def test_a_time_with_one_reading_is_accepted(text):

@@ -62,7 +62,7 @@ def test_an_early_token_is_listed_although_the_earlier_states_are_compressed(clu
     compressed = []
     compress = Snapshot._compress
     monkeypatch.setattr("snapkit.snapshot.series.MAX_WHOLE_BYTES", 0)
-    monkeypatch.setattr(Snapshot, "_compress", lambda self, recent: compressed.append(compress(self, recent)))
+    monkeypatch.setattr(Snapshot, "_compress", lambda self, *shared: compressed.append(compress(self, *shared)))
     _, verdict = listed(cluster, "management")
     assert ("intruder" in repr(verdict), len(nights_in(verdict)), len(compressed)) == (True, NIGHTS, NIGHTS - 1)
 

@@ -143,6 +143,7 @@ def test_conditions(text: str, meets: bool) -> None:
         ("4GB", "16GB"),
         ("0B", "512 MiB"),
         ("900MB", "1G"),
+        ("9%", "80%"),
         ("2026-09-x", "2026-11-x"),
     ],
 )

@@ -14,7 +14,7 @@ import pyarrow.parquet
 from snapkit._internal.display.frames import KEY_TEXT
 from snapkit._internal.display.spreadsheets import sanitize_table
 from snapkit._internal.display.text import printable_json
-from snapkit._internal.files import publish, refuse_existing, temporary_name
+from snapkit._internal.files import publish, temporary_name
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.archive.outputs import refuse_backup
 from snapkit.errors import SnapshotError
@@ -47,8 +47,7 @@ def write(frame: pd.DataFrame, target: str | Path, *, format: str | None = None,
     if file_format not in _FORMATS.values():
         advice = f"Use one of: {', '.join(dict.fromkeys(_FORMATS.values()))}"
         raise SnapshotError(f"A timeline can't be written as {file_format!r}.", str(target), advice)
-    refuse_existing(target, overwrite)
-    refuse_backup(target)
+    refuse_backup(target, overwrite)
     with temporary_name(target) as temporary:
         if file_format == "parquet":
             pyarrow.parquet.write_table(_to_arrow(frame), temporary)

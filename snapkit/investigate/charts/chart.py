@@ -155,7 +155,7 @@ class Chart:
         suffix = Path(path).suffix.lower()
         if suffix not in IMAGE_SUFFIXES:
             raise SnapshotError("Unsupported image format.", str(path), "Use the extension .svg or .png.")
-        refuse_backup(path)
+        refuse_backup(path, overwrite)
         rendered = self._render_image(suffix.removeprefix("."))
         with atomic(path, overwrite) as file:
             file.write(rendered)

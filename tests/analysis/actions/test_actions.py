@@ -154,6 +154,7 @@ def test_a_log_that_begins_later_does_not_hide_a_deletion() -> None:
         assert "deleted token a" in set(snapkit.actions(before, after, log=log)["Summary"])
 
 
+@pytest.mark.filterwarnings("ignore::snapkit.snapshot.series_arguments.SeriesWarning")  # on the made-up times
 def test_a_later_write_of_an_object_does_not_hide_its_deletion() -> None:
     """The token was deleted before the log begins. The log only knows a token with the same ID that came later."""
     accessor = "96ee051b-3955-e21f-a825-a43cd5761779"
