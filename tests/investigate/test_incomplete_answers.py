@@ -212,6 +212,11 @@ def test_the_report_of_backups_is_not_ok_if_one_was_skipped():
     assert "truncated.snap: DAMAGED" in page.headline
 
 
+def test_a_report_that_lacks_a_file_says_so_first():
+    add_fault("encrypted.snap.age")
+    assert repr(snapkit.handout("all/prod")).startswith("<Handout INCOMPLETE: ")
+
+
 @pytest.mark.essential
 def test_a_report_that_leaves_out_a_cluster_is_not_ok():
     shutil.copy(DATA / "nightly/outage/friday.snap", "all/prod/other.snap")

@@ -28,6 +28,7 @@ def test_an_unknown_parameter_does_not_leave_the_sample_in_place(shell, name):
         check(shell, name, {"archive": "latest"})
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("name", "parameters", "refused"),
     [
@@ -56,6 +57,7 @@ def test_a_value_for_the_callers_records_is_accepted(shell, name, parameters):
     assert shell.user_ns.items() >= parameters.items()
 
 
+@pytest.mark.essential
 def test_parameters_that_the_defaults_have_replaced_are_refused(shell):
     with pytest.raises(SnapshotError, match="tag `parameters`"):
         check(shell, "02-explore-state", {"snapshot": "a.snap"}, has_tag=False)

@@ -96,7 +96,7 @@ def shown_text(value: bytes, type_: Type, mask: Mask, secret: bool) -> str:
     if mask is None or not value:
         return text
     if type_.content == "tag" or is_custom_address(value, type_):
-        # Older stores have these with masked credentials. The mask is that of such text, so that they get the same.
+        # Credentials are masked first, as in a store of format 3. So a migrated row gets the same mask as a new one.
         shown = mask_credentials(text, mask, free_text=type_.content == "tag")
         return shown if MASKED.fullmatch(shown) else mask(shown.encode(errors="replace"))
     if not secret:
