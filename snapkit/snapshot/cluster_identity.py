@@ -7,9 +7,10 @@ data directory, and a restore does not change which servers Raft has.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Any, Literal, TypeAlias
+from typing import Literal, TypeAlias
+
+from snapkit.archive.model import server_ids as server_ids
 
 Sameness: TypeAlias = Literal["same", "different", "unknown"]
 
@@ -21,11 +22,6 @@ class ClusterIdentity:
     cluster_id: str = ""
     region: str = ""
     servers: frozenset[str] = frozenset()  # the IDs of the servers in Raft's configuration
-
-
-def server_ids(servers: Iterable[Mapping[str, Any]] | None) -> frozenset[str]:
-    """Return the IDs in a Raft configuration. Raft protocol 2 uses addresses as IDs, which identify nothing."""
-    return frozenset(str(each["ID"]) for each in servers or () if each.get("ID") not in (None, "", each.get("Address")))
 
 
 def compare(one: ClusterIdentity, other: ClusterIdentity) -> Sameness:

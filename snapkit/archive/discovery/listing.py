@@ -1,0 +1,227 @@
+"""Lists backups in the order of time. "The newest" means the last of this order, for every command and function.
+
+| backup | has the place of |
+| --- | --- |
+| usually | the time in its snapshot's ID |
+| dated in the future, although its servers have since saved a higher index | its index |
+| a repetition of a frozen state, after a newer state was saved | its state |
+| without a readable header | the time that `fetch` has put into its name, or else its modification time |
+
+At the same time, the Raft index decides, and then the name.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+
+from snapkit._internal.frozen_states import Save, frozen_states, outdated_paths
+from snapkit._internal.future_backups import corrected_times
+from snapkit._internal.shortening import listed_names
+from snapkit._internal.time_units import SECOND
+from snapkit.archive.copy_marks import SAFETY, kind_of_copy, without_copies
+from snapkit.archive.discovery.find_backups import Found, find_backups, read_headers
+from snapkit.archive.io.age_encryption import Identity
+from snapkit.archive.io.file_listing import BackupAccess, Location, canonical_path, is_named
+from snapkit.archive.io.object_storage import describe
+from snapkit.archive.model import DEFAULT_LIMITS, created_milliseconds, created_time, server_ids
+from snapkit.archive.raft_snapshots import read_copy_meta
+from snapkit.archive.wrappers.sniffing import Header
+from snapkit.errors import SnapshotError, SourceError
+
+_T = TypeVar("_T")
+_TIME_OF_FETCH = re.compile(r"-(\d{8}T\d{6})Z-[^/]*$")
+
+
+@dataclass(frozen=True, slots=True)
+class ListedBackup:
+    """A backup file, with the metadata from its header."""
+
+    location: Location
+    header: Header = field(compare=False, repr=False)
+    frozen_since: datetime | None = None  # when its state was first saved, if a server has repeated that state
+
+    @property
+    def name(self) -> str:
+        """The path or URL, without credentials."""
+        return self.location.file
+
+    @property
+    def source(self) -> str:
+        """The path or URL that opens it."""
+        return self.location.address
+
+    @property
+    def time(self) -> datetime:
+        """When it was taken. Without a header, the time in its name, or else when it was modified."""
+        taken = created_time(self.snapshot_id) or time_in_name(self.name)
+        return taken or datetime.fromtimestamp((self.location.modified or 0) / SECOND, UTC)
+
+    @property
+    def state_time(self) -> datetime:
+        """The time of its state, which gives the backup its age."""
+        return self.frozen_since or self.time
+
+    @property
+    def snapshot_id(self) -> str:
+        """The ID in its header, or ""."""
+        return str(self.header.meta.get("ID", ""))
+
+    @property
+    def index(self) -> int | None:
+        """The Raft index."""
+        return self.header.meta.get("Index")
+
+    @property
+    def servers(self) -> frozenset[str]:
+        """The IDs of the servers at that time."""
+        return server_ids(self.header.meta.get("Configuration", {}).get("Servers"))
+
+    @property
+    def encrypted(self) -> bool:
+        """Whether it is encrypted with age."""
+        return self.header.is_age
+
+
+@dataclass(frozen=True, slots=True)
+class Listing:
+    """The backups in some sources, and what was left out."""
+
+    backups: list[ListedBackup]  # the oldest first, damaged ones included
+    copies: dict[str, str]  # the name of each copy that was left out -> its kind
+    found: Found  # for the other files, their headers, and the note about them
+
+    @property
+    def copies_note(self) -> str:
+        """A sentence about the copies that were left out. Empty if there are none."""
+        names = [f"{name} ({kind})" for name, kind in self.copies.items()]
+        return f"Not counted as backups: {listed_names(names)}." if names else ""
+
+
+def list_backups(sources: Sequence[str], identity: Identity | None = None, *, recursive: bool = True) -> Listing:
+    """Return the backups in files, directories, patterns and URLs. Each header is read once.
+
+    A copy is left out, unless it is named or there is no original. So is a backup that repeats a frozen state after a
+    newer state was saved.
+
+    Raises:
+        SourceError: A source can't be listed.
+    """
+    found = find_backups(sources, BackupAccess(os.urandom(32), identity), recursive=recursive).with_all_headers()
+    left_out = {path: kind for path, kind in _copies(found).items() if not is_named(path, sources)}
+    backups = [ListedBackup(file, found.headers[file.path]) for file in found.backups if file.path not in left_out]
+    copies = {file.file: left_out[file.path] for file in found.backups if file.path in left_out}
+    return Listing(in_order(backups), copies, found)
+
+
+def list_named(files: Iterable[str], identity: Identity | None = None) -> list[ListedBackup]:
+    """Return some files, URLs or unpacked snapshots, the oldest first. None is left out, and none raises an error."""
+    access = BackupAccess(os.urandom(32), identity)
+    locations = [Location(describe(file), canonical_path(file), file, access) for file in files]
+    headers = read_headers(locations)
+    backups = []
+    for location in locations:
+        backup = ListedBackup(location, headers[location.path])
+        if not backup.snapshot_id:
+            with suppress(SnapshotError, OSError):
+                backup = replace(backup, location=location.current())
+                if not location.remote and Path(location.address).is_dir():
+                    meta = read_copy_meta(Path(location.address), DEFAULT_LIMITS)
+                    backup = replace(backup, header=Header("nomad", meta))
+        backups.append(backup)
+    return in_order(backups)
+
+
+def backups_in(folder: Path) -> list[Path]:
+    """Return the backups at the top of a local directory, the oldest first. Empty if it can't be listed."""
+    try:
+        return [Path(backup.source) for backup in list_backups([str(folder)], recursive=False).backups]
+    except SourceError:
+        return []
+
+
+class _Candidate(NamedTuple):
+    path: str
+    copy: str
+    cluster_id: str = ""  # a header lacks it
+
+
+def _copies(found: Found) -> dict[str, str]:
+    """Return the kind of each backup that does not count, by path."""
+    safety = found.safety_snapshots()
+    headers = {file.path: found.headers[file.path] for file in found.backups}
+    candidates = [
+        _Candidate(path, SAFETY if path in safety else kind_of_copy(header.meta))
+        for path, header in headers.items()
+        if header.kind != "foreign"  # a pattern can match a snapshot of Consul, which is no original
+    ]
+    copies = {candidate.path: candidate.copy for candidate in candidates}
+    for candidate in without_copies(candidates):
+        del copies[candidate.path]
+    saves = _saves({path: header.meta for path, header in headers.items() if path not in copies})
+    return copies | dict.fromkeys(outdated_paths(saves), "frozen at an older state")
+
+
+# -- the order
+
+
+def in_order(backups: Sequence[ListedBackup]) -> list[ListedBackup]:
+    """Return listed backups, the oldest first, and each with the time since which its state is frozen."""
+    by_path = {backup.location.path: backup for backup in backups}
+    for state in frozen_states(_saves({path: backup.header.meta for path, backup in by_path.items()})):
+        for save in state.saves[1:]:
+            by_path[save.path] = replace(by_path[save.path], frozen_since=by_path[state.saves[0].path].time)
+    return oldest_first(by_path.values(), lambda backup: Dated(backup.name, backup.header.meta, backup.time))
+
+
+class Dated(NamedTuple):
+    """What gives a snapshot its place in the order."""
+
+    name: str
+    meta: Mapping[str, Any]  # its meta.json
+    time: datetime | None = None  # counts if `meta` has no time
+
+
+def oldest_first(items: Iterable[_T], dated: Callable[[_T], Dated]) -> list[_T]:
+    """Sort snapshots in any form. If one has an index but no time, as a bare state.bin has, the index decides."""
+    by_position = {str(position): item for position, item in enumerate(items)}  # Two streams can have the same name.
+    facts = {position: dated(item) for position, item in by_position.items()}
+    saves = _saves({position: each.meta for position, each in facts.items()})
+    places = {path: state.since for state in frozen_states(saves) for path in state.outdated} | corrected_times(saves)
+    times = {position: _milliseconds(each) for position, each in facts.items()}
+    is_by_index = any(each.meta.get("Index") and not times[position] for position, each in facts.items())
+
+    def sort_key(position: str) -> tuple[float, int, float, str]:
+        place = 0 if is_by_index else places.get(position, times[position])
+        return place, facts[position].meta.get("Index") or 0, times[position], facts[position].name
+
+    return [by_position[position] for position in sorted(by_position, key=sort_key)]
+
+
+def time_in_name(name: str) -> datetime | None:
+    """Return the time that `fetch` has put into a file's name. Unlike the modification time, a copy keeps it."""
+    if named := _TIME_OF_FETCH.search(name):
+        with suppress(ValueError):
+            return datetime.fromisoformat(f"{named[1]}.999Z")  # In doubt, it is the newer one.
+    return None
+
+
+def _milliseconds(dated: Dated) -> float:
+    return created_milliseconds(str(dated.meta.get("ID", ""))) or (dated.time.timestamp() * 1000 if dated.time else 0)
+
+
+def _saves(metas: Mapping[str, Mapping[str, Any]]) -> list[Save]:
+    """Return which state each file has, if its meta.json shows that. `metas` has these by path."""
+    saves = []
+    for path, meta in metas.items():
+        time = created_milliseconds(str(meta.get("ID", "")))
+        servers = frozenset(str(server.get("ID")) for server in meta.get("Configuration", {}).get("Servers") or ())
+        if time and meta.get("Index"):
+            saves.append(Save(path, servers, time, meta["Index"], meta.get("Term")))
+    return saves
