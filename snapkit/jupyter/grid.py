@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from snapkit._internal.display.guarded import Masked
 from snapkit._internal.display.html import escaped, plain_line, table
 from snapkit._internal.display.spreadsheets import sanitize_cell
 from snapkit._internal.shortening import shorten
@@ -285,8 +286,8 @@ def filter_rows(frame: pd.DataFrame, filter: str) -> pd.DataFrame:
 
 def _export_text(value: Any) -> str:
     """Return an untruncated value as a string, escaped against formula injection."""
-    if isinstance(value, str):
-        return sanitize_cell(value)
+    if isinstance(value, str | Masked):
+        return sanitize_cell(str(value))
     if isinstance(value, pd.Timestamp):
         return value.isoformat()
     text = text_of(value)

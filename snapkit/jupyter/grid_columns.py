@@ -2,6 +2,9 @@
 
 pandas searches and sorts the values, which is fast with 100,000 rows. Only lists, maps and other Python objects are
 searched one by one.
+
+A masked cell has its real value in memory. Only its mask becomes text. It sorts as its real value, and equals it,
+as in pandas. The digits of a mask differ in each Python process, so no order and no search for a word depends on them.
 """
 
 from __future__ import annotations
@@ -12,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from functools import cached_property
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Self
 
 import numpy as np
 import numpy.typing as npt
@@ -20,15 +23,17 @@ import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_iso, format_iso_exact
+from snapkit._internal.display.guarded import Masked, as_masks, items_of
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.schema.codec import go_duration, parse_time
+from snapkit._internal.schema.credentials import MASKED
 from snapkit._internal.shortening import shorten_with_length
 from snapkit._internal.time_units import DAY, MICROSECOND, SECOND
 from snapkit.analysis.health.health_tables import TONES, Tone
 from snapkit.errors import SnapshotError, suggest
 from snapkit.snapshot.condition_notes import notes_on, warn
-from snapkit.snapshot.condition_operators import quantity_of
+from snapkit.snapshot.condition_operators import MaskedText, quantity_of
 from snapkit.snapshot.conditions import FIELD, Condition, all_of, comparison_of, parse_condition
 from snapkit.snapshot.negation_notes import notes_on_negations
 
@@ -68,6 +73,18 @@ class Column:
             self.kind = "text"
         self.right = self.kind in ("number", "duration")  # whether its cells are aligned to the right
 
+    @cached_property
+    def is_masked(self) -> bool:
+        """Whether some cells, or their items, are masks that know their real values."""
+        return self.kind == "object" and any(
+            isinstance(item, Masked) for cell in self.series for item in items_of(cell)
+        )
+
+    @cached_property
+    def is_masked_text(self) -> bool:
+        """Whether it is masked, and has no lists or maps."""
+        return self.is_masked and all(isinstance(cell, str | Masked) for cell in self.series.dropna())
+
     def cells(self, positions: Positions) -> list[Cell]:
         """Return the cells at some positions."""
         values = self.series.iloc[positions]
@@ -93,15 +110,16 @@ class Column:
     def order(self, descending: bool) -> Positions:
         """Return the positions, sorted by value. The worst state is first, and rows without a value are last."""
         keys = self.series
-        if self.kind == "object":
-            keys = keys.map(text_of).astype(STR).replace("", None)
+        if self.kind == "object" and not self.is_masked_text:
+            keys = keys.map(_without_mask_digits).astype(STR).replace("", None)
         elif self.kind == "text" and self.name in STATES:
             keys = keys.map({text: f"{_rank(text)} {text}" for text in keys.dropna().unique()})
         return keys.sort_values(ascending=not descending, kind="stable").index.to_numpy()
 
     def common(self, substring: str) -> list[str]:
-        """Return the top eight values that contain a string, ignoring case. Times, lists and maps have none."""
-        is_text = pd.api.types.infer_dtype(self.series) == "string"  # pandas 2 stores a user's text as objects
+        """Return the top eight values that contain a string, ignoring case. Times, masks and lists have none."""
+        # pandas 2 stores a user's text as objects.
+        is_text = self.series.dtype == object and pd.api.types.infer_dtype(self.series) == "string"
         if self.kind in ("time", "object") and not is_text:
             return []
         texts = map(text_of, self.series.dropna().value_counts().index)
@@ -110,10 +128,16 @@ class Column:
     # -- filter
 
     def contains(self, word: str) -> Mask:
-        """Return for each value whether its text contains a word, ignoring case."""
+        """Return for each value whether its text contains a word, ignoring case, or whether it masks that word."""
         if self.kind == "object":  # converting all values at once can use too much memory
-            return np.array([word.casefold() in text_of(value).casefold() for value in self.series], dtype=bool)
+            return np.array([self._has_word(value, word) for value in self.series], dtype=bool)
         return np.asarray(self._strings.str.contains(self._normalize_word(word), case=False, regex=False), dtype=bool)
+
+    def _has_word(self, value: Any, word: str) -> bool:
+        text = text_of(value) if names_mask(word) else _without_mask_digits(value)
+        if word.casefold() in text.casefold():
+            return True
+        return self.is_masked and any(isinstance(item, Masked) and item == word for item in items_of(value))
 
     @cached_property
     def compared(self) -> pd.Series[Any]:
@@ -121,7 +145,7 @@ class Column:
         if self.kind != "object":
             return self.series
         values = [[text_of(value), *value] if isinstance(value, tuple) else value for value in self.series]
-        return pd.Series(values, dtype=object)
+        return pd.Series(list(map(_comparable, values)) if self.is_masked else values, dtype=object)
 
     @cached_property
     def _strings(self) -> Any:
@@ -147,7 +171,32 @@ class Column:
         return word
 
 
+class _ComparableMask(MaskedText):
+    """The mask of a cell. A condition can test whether it stands for a value."""
+
+    __slots__ = ()
+
+    def __new__(cls, cell: Masked) -> Self:
+        self = str.__new__(cls, str(cell))
+        self.shown = lambda value: [str(cell)] if cell == value else []
+        return self
+
+
+def _comparable(cell: Any) -> Any:
+    """Return a cell in which each masked value is a `_ComparableMask`."""
+    if isinstance(cell, list):
+        return list(map(_comparable, cell))
+    if isinstance(cell, dict):
+        return {key: _comparable(item) for key, item in cell.items()}
+    return _ComparableMask(cell) if isinstance(cell, Masked) else cell
+
+
 # -- filters
+
+
+def names_mask(filter: str) -> bool:
+    """Whether a filter, or a word of it, looks for a certain mask."""
+    return re.search("(?i)masked:[0-9a-f]", filter) is not None
 
 
 class Term(NamedTuple):
@@ -308,6 +357,7 @@ def _cell_of_text(value: Any) -> Cell:
 
 def text_of(value: Any) -> str:
     """Return a value as one line of text."""
+    value = as_masks(value)
     match value:
         case None:
             return ""
@@ -333,6 +383,10 @@ def text_of(value: Any) -> str:
     if value is pd.NA or value is pd.NaT:
         return ""
     return plain_line(str(value))
+
+
+def _without_mask_digits(value: Any) -> str:
+    return MASKED.sub("masked:", text_of(value))
 
 
 def _format_bytes(value: bytes) -> str:
