@@ -20,13 +20,20 @@ class Layout:
     main: Columns  # those that have to be on the screen
     secondary: Columns = ()  # those that come next
     hint: str = ""  # a sentence for the reader
+    empty_hint: str = ""  # the same, if the frame has no rows
 
 
 def with_layout(
-    frame: pd.DataFrame, main: Iterable[Hashable], secondary: Iterable[Hashable] = (), hint: str = ""
+    frame: pd.DataFrame,
+    main: Iterable[Hashable],
+    secondary: Iterable[Hashable] = (),
+    hint: str = "",
+    *,
+    empty_hint: str = "",
 ) -> pd.DataFrame:
     """Set the columns with which the display of one of snapkit's DataFrames starts, and return the frame."""
-    frame._layout = Layout(tuple(frame.columns), tuple(main), tuple(secondary), hint)  # type: ignore[attr-defined]
+    layout = Layout(tuple(frame.columns), tuple(main), tuple(secondary), hint, empty_hint)
+    frame._layout = layout  # type: ignore[attr-defined]
     return frame
 
 
