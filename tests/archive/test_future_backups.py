@@ -7,7 +7,7 @@ import pytest
 
 import snapkit
 from snapkit.emulator.served_states import Days
-from snapkit.restore.newest_backup_of_cluster import newest_first
+from snapkit.runbooks.engine.backup_listing import backups_to_try
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, made, written
 
@@ -41,7 +41,7 @@ def test_the_newest_backup_is_the_last_that_was_taken(name, tmp_path):
     assert json.loads(run("inspect", tmp_path, "--json").out)["Meta"]["Index"] == newest_index
     with snapkit.Backups(tmp_path, newest=1) as backups:
         assert backups[-1].meta.source == files[-1]
-    assert [backup.name for backup in newest_first(str(tmp_path), None)] == files[::-1]  # for the runbooks
+    assert [backup.name for backup in backups_to_try(str(tmp_path), None)] == files[::-1]  # for the runbooks
     assert Days(files, None, serve=None).chosen.source == files[-1]
 
 

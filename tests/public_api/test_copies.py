@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit.archive.discovery.find_backups import backups_in
+from snapkit.archive.discovery.listing import backups_in
 from snapkit.investigate.fleet.catalog import LeftOutWarning
 from snapkit.jupyter.base_browser import neighbours
 from tests.cli import output_of, run

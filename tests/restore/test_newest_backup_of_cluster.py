@@ -3,17 +3,12 @@
 import pyrage
 import pytest
 
+from snapkit.archive.discovery.listing import ListedBackup, list_named
 from snapkit.archive.io.age_encryption import IdentityMissingError
 from snapkit.archive.io.file_listing import Location
 from snapkit.errors import SnapshotError
-from snapkit.restore.newest_backup_of_cluster import (
-    ClusterBackups,
-    ListedBackup,
-    filter_by_cluster,
-    listed_files,
-    newest_first,
-    why_uncertain,
-)
+from snapkit.restore.newest_backup_of_cluster import ClusterBackups, filter_by_cluster, why_uncertain
+from snapkit.runbooks.engine.backup_listing import backups_to_try
 from tests.restore.accidents import night
 from tests.support import forge
 
@@ -23,7 +18,7 @@ WEB = {"web": 50}
 
 
 def listed(folder):
-    return newest_first(str(folder), None)
+    return backups_to_try(str(folder), None)
 
 
 def test_only_the_backups_of_the_live_cluster_are_left(tmp_path):
@@ -54,7 +49,7 @@ def test_later_backups_of_a_clone_do_not_replace_those_of_the_live_servers(tmp_p
 @pytest.mark.parametrize("cluster", ["2", "1"], ids=["another cluster", "a clone or successor"])
 def test_a_file_that_may_be_of_another_cluster_is_in_doubt(tmp_path, cluster):
     files = [str(night(tmp_path, 2, WEB, "b", cluster)), str(night(tmp_path, 1, WEB))]
-    assert "wrong cluster" in ClusterBackups(files, None, None).doubt_about(files[0])
+    assert "wrong cluster" in ClusterBackups(list_named(files), None, None).doubt_about(files[0])
 
 
 @pytest.mark.parametrize(
@@ -65,7 +60,7 @@ def test_the_newest_backup_is_uncertain_beside_a_twin_or_a_higher_index(tmp_path
     servers = {"Servers": [{"Suffrage": 0, "ID": "a", "Address": "127.0.0.1:4647"}]}
     rival = tmp_path / "rival.snap"
     rival.write_bytes(forge.archive(forge.LITTLE, forge.meta_json(len(forge.LITTLE), Configuration=servers, **meta)))
-    backups = listed_files([str(night(tmp_path, 2, WEB)), str(rival)], None)
+    backups = list_named([str(night(tmp_path, 2, WEB))]) + list_named([str(rival)])
     assert reason in why_uncertain(backups[0], backups, None)
 
 

@@ -17,8 +17,9 @@ import snapkit
 from snapkit import Client, SnapshotError
 from snapkit.emulator.server import ServedCluster
 from snapkit.restore.journal import read
-from snapkit.restore.newest_backup_of_cluster import filter_by_cluster, newest_first
+from snapkit.restore.newest_backup_of_cluster import filter_by_cluster
 from snapkit.restore.planning.confirmation import confirms
+from snapkit.runbooks.engine.backup_listing import backups_to_try
 from snapkit.runbooks.steps.restore.restore_runbook import RestoreRunbook
 from snapkit.runbooks.verdict import Code, StepFailedError, Table, Verdict
 from tests.conftest import path_of
@@ -182,7 +183,7 @@ def test_a_token_is_recovered_only_once(cluster: ServedCluster) -> None:
 def test_the_newest_backup_is_chosen_by_its_content_and_its_cluster(tmp_path: Path) -> None:
     for name, source in (("b", FRIDAY), ("c", THURSDAY), ("a", path_of("v1.8.4/monday"))):
         shutil.copy(source, tmp_path / f"{name}.snap")
-    backups = newest_first(str(tmp_path), None)
+    backups = backups_to_try(str(tmp_path), None)
     with snapkit.open(FRIDAY) as friday:
         ours = filter_by_cluster(backups, None, friday.meta.cluster_id)
     assert [Path(backup.name).name for backup in ours] == ["b.snap", "c.snap"]

@@ -7,7 +7,8 @@ import shutil
 import pytest
 
 import snapkit
-from snapkit.restore.newest_backup_of_cluster import doubt_about_servers, newest_first
+from snapkit.restore.newest_backup_of_cluster import doubt_about_servers
+from snapkit.runbooks.engine.backup_listing import backups_to_try
 from snapkit.runbooks.verdict import StepFailedError
 from tests import cli
 from tests._internal.raftlog.disks import unpacked
@@ -33,13 +34,13 @@ def folder(operator, tmp_path):
 def test_the_first_backup_of_unknown_servers_is_questioned(tmp_path, servers, live_servers, warns):
     for number, server in enumerate(servers):
         night(tmp_path, number, {"web": 50}, server)
-    backups = newest_first(str(tmp_path), None)
+    backups = backups_to_try(str(tmp_path), None)
     assert bool(doubt_about_servers(backups[0], backups, lambda: frozenset(live_servers))) == warns
 
 
 def test_a_later_backup_is_questioned_while_its_index_is_lower(tmp_path):
     pool = unpacked("shared-folder", tmp_path)
-    backups = newest_first(str(pool / "*1[789]*.snap"), None)
+    backups = backups_to_try(str(pool / "*1[789]*.snap"), None)
     assert "m19.snap" in doubt_about_servers(backups[0], backups, frozenset)
 
 

@@ -21,17 +21,20 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
 
+from snapkit._internal.files import read_errors
 from snapkit._internal.frozen_states import Save, frozen_states, outdated_paths
 from snapkit._internal.future_backups import corrected_times
 from snapkit._internal.shortening import listed_names
 from snapkit._internal.time_units import SECOND
 from snapkit.archive.copy_marks import SAFETY, kind_of_copy, without_copies
-from snapkit.archive.discovery.find_backups import Found, find_backups, read_headers
+from snapkit.archive.discovery.find_backups import Found, find_backups
+from snapkit.archive.format.targz import read_first_meta
 from snapkit.archive.io.age_encryption import Identity
-from snapkit.archive.io.file_listing import BackupAccess, Location, canonical_path, is_named
+from snapkit.archive.io.file_listing import BackupAccess, Location, canonical_path, has_backup_suffix, is_named
 from snapkit.archive.io.object_storage import describe
-from snapkit.archive.model import DEFAULT_LIMITS, created_milliseconds, created_time, server_ids
-from snapkit.archive.raft_snapshots import read_copy_meta
+from snapkit.archive.model import BLOCK, DEFAULT_LIMITS, created_milliseconds, created_time, server_ids
+from snapkit.archive.raft_snapshots import newest_copy, read_copy_meta
+from snapkit.archive.source import open_decrypted
 from snapkit.archive.wrappers.sniffing import Header
 from snapkit.errors import SnapshotError, SourceError
 
@@ -56,6 +59,11 @@ class ListedBackup:
     def source(self) -> str:
         """The path or URL that opens it."""
         return self.location.address
+
+    @property
+    def is_readable(self) -> bool:
+        """Whether its header could be read. The rest may be damaged all the same."""
+        return bool(self.header.meta)
 
     @property
     def time(self) -> datetime:
@@ -115,35 +123,56 @@ def list_backups(sources: Sequence[str], identity: Identity | None = None, *, re
     """
     found = find_backups(sources, BackupAccess(os.urandom(32), identity), recursive=recursive).with_all_headers()
     left_out = {path: kind for path, kind in _copies(found).items() if not is_named(path, sources)}
-    backups = [ListedBackup(file, found.headers[file.path]) for file in found.backups if file.path not in left_out]
     copies = {file.file: left_out[file.path] for file in found.backups if file.path in left_out}
-    return Listing(in_order(backups), copies, found)
+    counting = replace(found, backups=[file for file in found.backups if file.path not in left_out])
+    return Listing(list_found(counting), copies, found)
+
+
+def list_found(found: Found) -> list[ListedBackup]:
+    """Return all backups that `find_backups()` has found, the oldest first."""
+    headers = found.with_all_headers().headers
+    return in_order([_listed(file, headers[file.path]) for file in found.backups])
 
 
 def list_named(files: Iterable[str], identity: Identity | None = None) -> list[ListedBackup]:
-    """Return some files, URLs or unpacked snapshots, the oldest first. None is left out, and none raises an error."""
+    """Return some files, URLs or directories with one state, the oldest first. None is left out, or raises an error."""
     access = BackupAccess(os.urandom(32), identity)
     locations = [Location(describe(file), canonical_path(file), file, access) for file in files]
-    headers = read_headers(locations)
-    backups = []
-    for location in locations:
-        backup = ListedBackup(location, headers[location.path])
-        if not backup.snapshot_id:
-            with suppress(SnapshotError, OSError):
-                backup = replace(backup, location=location.current())
-                if not location.remote and Path(location.address).is_dir():
-                    meta = read_copy_meta(Path(location.address), DEFAULT_LIMITS)
-                    backup = replace(backup, header=Header("nomad", meta))
-        backups.append(backup)
-    return in_order(backups)
+    return list_found(Found(locations, {}, []))
 
 
-def backups_in(folder: Path) -> list[Path]:
+def backups_in(folder: Path, *, with_copies: bool = False) -> list[Path]:
     """Return the backups at the top of a local directory, the oldest first. Empty if it can't be listed."""
     try:
-        return [Path(backup.source) for backup in list_backups([str(folder)], recursive=False).backups]
+        listing = list_backups([str(folder)], recursive=False)
     except SourceError:
         return []
+    return [Path(backup.source) for backup in (list_found(listing.found) if with_copies else listing.backups)]
+
+
+def _listed(file: Location, header: Header) -> ListedBackup:
+    """Return a backup. If its first bytes had no meta.json, try the other ways to date it."""
+    if header.meta:
+        return ListedBackup(file, header)
+    # Damage just behind meta.json hides it from `sniff()`, which decompresses more at once.
+    is_damaged = header.kind == "other" and has_backup_suffix(file.path)
+    with suppress(SnapshotError):
+        if is_damaged or os.path.isdir(file.address):  # noqa: PTH112 - never raises
+            header = replace(header, meta=read_file_meta(file))
+    with suppress(SnapshotError):
+        if file.modified is None:
+            file = file.current()
+    return ListedBackup(file, header)
+
+
+def read_file_meta(file: Location) -> dict[str, Any]:
+    """Read the meta.json of a file or a directory as opening it does, and with the same errors."""
+    with read_errors(file.file):
+        if os.path.isdir(file.address):  # noqa: PTH112 - no error for a URL
+            folder = Path(file.address)
+            return read_copy_meta(newest_copy(folder)[0] or folder, DEFAULT_LIMITS)
+        with open_decrypted(file.address, file.access.identity) as stream:
+            return read_first_meta(iter(lambda: stream.read(BLOCK), b""))
 
 
 class _Candidate(NamedTuple):

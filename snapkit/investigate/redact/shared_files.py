@@ -8,12 +8,13 @@ from pathlib import Path
 from snapkit._internal.source_notes import not_read, source_notes
 from snapkit.archive.discovery.backups_in_subdirectories import Contents, search_below
 from snapkit.archive.discovery.find_backups import find_backups
+from snapkit.archive.discovery.listing import list_named
 from snapkit.archive.discovery.skipped_backup_notes import note_limits
 from snapkit.archive.io.age_encryption import Identity
 from snapkit.archive.io.file_listing import BackupAccess
 from snapkit.archive.io.object_storage import describe, is_directory_url, is_listable
 from snapkit.archive.model import STATE, Archive
-from snapkit.archive.path_expansion import is_pattern, paths_matching, time_or_zero
+from snapkit.archive.path_expansion import is_pattern, paths_matching
 from snapkit.archive.wrappers.sniffing import is_doubtful
 from snapkit.errors import SourceError
 
@@ -34,7 +35,7 @@ def shared_snapshots(name: str, identity: Identity | None) -> list[str]:
             snapshots.append(path)
     snapshots = list(dict.fromkeys(snapshots))
     if len(snapshots) > 1:
-        snapshots.sort(key=lambda file: time_or_zero(file, identity), reverse=True)
+        snapshots = [backup.source for backup in reversed(list_named(snapshots, identity))]
         with source_notes() as notes:
             for file in snapshots:
                 notes.add_part(describe(file), "The check stops at its first finding. Correct that, and run it again.")

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from snapkit.archive.discovery.find_backups import why_not_checked
+from snapkit.archive.discovery.listing import ListedBackup
 from snapkit.archive.discovery.unreadable_files import BackupNames
 from snapkit.archive.io.age_encryption import WrongIdentityError
 from snapkit.archive.io.object_storage import GoneError
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 from snapkit.findings import Finding
-from snapkit.restore.newest_backup_of_cluster import ListedBackup
 from snapkit.runbooks.verdict import Table
 
 _ADD_KEY = "To use it, add the key that opens it to your key file (SNAPKIT_IDENTITY), and run all cells again."

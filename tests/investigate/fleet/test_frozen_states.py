@@ -15,7 +15,8 @@ import snapkit
 from snapkit import Catalog
 from snapkit._internal.frozen_states import Save, outdated_paths
 from snapkit.investigate.fleet.nightly_check import check_backups
-from snapkit.restore.newest_backup_of_cluster import newest_first, why_uncertain
+from snapkit.restore.newest_backup_of_cluster import why_uncertain
+from snapkit.runbooks.engine.backup_listing import backups_to_try
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, START, THERE, made, written
 
@@ -43,7 +44,7 @@ def test_a_frozen_state_is_too_old():
     assert "index 23 since 2026-11-04" in result.problems[0].message
     assert result.clusters[0].age == result.now - CUT_OFF
     assert gauge(result) == CUT_OFF.timestamp()
-    assert newest_first(str(RECORDED / "frozen"), None)[0].state_time == CUT_OFF
+    assert backups_to_try(str(RECORDED / "frozen"), None)[0].state_time == CUT_OFF
 
 
 @pytest.mark.slow
@@ -53,7 +54,7 @@ def test_every_choice_prefers_the_newer_state_to_the_later_file():
     assert (result.clusters[0].newest_good.name, kinds(result)) == (name, [("frozen", False)])
     with snapkit.Backups(folder, newest=1) as backups:
         assert (backups[-1].meta.index, len(backups[-1].jobs)) == (50, 8)
-    listed = newest_first(str(folder), None)
+    listed = backups_to_try(str(folder), None)
     assert listed[0].name.endswith(name)
     assert not why_uncertain(listed[0], listed, None)
     assert name in run("show", folder).out

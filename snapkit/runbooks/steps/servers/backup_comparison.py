@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from snapkit.archive.discovery.listing import ListedBackup
 from snapkit.errors import SnapshotError
-from snapkit.restore.newest_backup_of_cluster import ListedBackup, filter_by_cluster
+from snapkit.restore.newest_backup_of_cluster import filter_by_cluster
 from snapkit.runbooks.runbook import Runbook
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare
 
