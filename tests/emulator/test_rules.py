@@ -19,10 +19,10 @@ import pytest
 import requests
 
 import snapkit
+from snapkit._internal.model.policy_parser import RulesError, parse_rules
 from snapkit._internal.schema.codec import pack, unpack
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.access.acl import Acl
-from snapkit.analysis.access.policy_parser import RulesError, parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT
 from tests.conftest import ORACLES
 from tests.support.agents import RealServer, bootstrap, recorded_release, servers

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property, partialmethod
 from typing import Any
 
-from snapkit.analysis.access.policy_parser import DENY, LABELLED, UNLABELLED, Rules
+from snapkit._internal.model.policy_parser import DENY, LABELLED, UNLABELLED, Rules
 
 ANONYMOUS = "anonymous"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence, Set
 
 from snapkit._internal.display.text import joined
-from snapkit.analysis.access.policy_parser import LEVELS
+from snapkit._internal.model.policy_parser import LEVELS
 
 _NAMED = ""  # stands for the objects that a rule names, such as `node pool gpu`
 #: Scope -> object -> capability -> verb. What matters most in an incident comes first.

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit._internal.display.text import joined
+from snapkit._internal.model.policy_parser import DENY
 from snapkit.analysis.access.acl import ANONYMOUS, Acl
 from snapkit.analysis.access.binding_rules import is_template
 from snapkit.analysis.access.holder_comparison import ADDED, AUTH_METHOD, Difference, HolderComparison, RightChange
 from snapkit.analysis.access.holders import LOGIN
 from snapkit.analysis.access.permission_changes import compare_acls
-from snapkit.analysis.access.policy_parser import DENY
 from snapkit.analysis.access.scopes import MANAGEMENT, UNKNOWN
 from snapkit.snapshot import Snapshot
 

@@ -13,13 +13,13 @@ from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
+from snapkit._internal.model.policy_parser import DENY
 from snapkit.analysis.access.acl import ANONYMOUS, Acl, variable
 from snapkit.analysis.access.binding_rules import is_template, widened_settings
 from snapkit.analysis.access.grant import Grant
 from snapkit.analysis.access.holder_permissions import WITH_NAMES, Access
 from snapkit.analysis.access.holders import LOGIN, Holder, Subject, login_name
 from snapkit.analysis.access.permission_changes import PermissionChange, compare_acls, with_equivalents
-from snapkit.analysis.access.policy_parser import DENY
 from snapkit.analysis.access.scopes import MANAGEMENT, SCOPES, UNKNOWN
 from snapkit.errors import NotInSnapshotError
 from snapkit.snapshot import Snapshot

@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple
 
+from snapkit._internal.model.policy_parser import DENY, parse_rules
 from snapkit._internal.schema.codec import pick, text_field
 from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit.analysis.access.acl import Acl, Grants, matches, split_name
 from snapkit.analysis.access.grant import Grant, Target, objects_named
 from snapkit.analysis.access.overlaps import Budget, PatternIndex, TooComplexError, overlap, widest
-from snapkit.analysis.access.policy_parser import DENY, parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT
 from snapkit.errors import SnapshotError
 

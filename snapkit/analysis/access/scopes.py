@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from itertools import chain
 
 from snapkit._internal.display import text
+from snapkit._internal.model.policy_parser import CAPABILITIES, DENY, LEVELS, UNLABELLED
 from snapkit.analysis.access.acl import Acl, split_name
-from snapkit.analysis.access.policy_parser import CAPABILITIES, DENY, LEVELS, UNLABELLED
 from snapkit.errors import SnapshotError, suggest
 
 #: The value in the column Capability for rules that can't be parsed, and in Could for subjects that have such rules.

@@ -14,10 +14,10 @@ import msgspec
 from snapkit._internal.model.acl import AttachedTasks, Policy
 from snapkit._internal.model.decoding import NIL, decoded
 from snapkit._internal.model.jobs import Job
+from snapkit._internal.model.policy_parser import parse_rules
 from snapkit._internal.model.tasks import Task
 from snapkit._internal.schema.codec import Buffer
 from snapkit.analysis.access.acl import Acl, variable
-from snapkit.analysis.access.policy_parser import parse_rules
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.template_references import references, unconditional_variables

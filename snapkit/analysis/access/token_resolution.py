@@ -8,10 +8,10 @@ from datetime import datetime
 from functools import cache, cached_property
 
 from snapkit._internal.display.dates import format_timestamp
+from snapkit._internal.model.policy_parser import Rules, RulesError, parse_rules
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.holder_permissions import Access
 from snapkit.analysis.access.holders import Subject
-from snapkit.analysis.access.policy_parser import Rules, RulesError, parse_rules
 from snapkit.analysis.access.record_fields import field_of
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot

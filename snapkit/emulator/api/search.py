@@ -12,9 +12,9 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from itertools import islice
 
+from snapkit._internal.model.policy_parser import DENY
 from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.analysis.access.acl import Acl
-from snapkit.analysis.access.policy_parser import DENY
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, query_meta, route
 from snapkit.emulator.api.table import Row
 

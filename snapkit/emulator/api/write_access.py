@@ -16,10 +16,10 @@ from typing import Any
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from snapkit._internal.model.policy_parser import RulesError, parse_rules
 from snapkit._internal.schema.codec import go_duration, parse_duration, to_json
 from snapkit._internal.schema.types import ANY, BY_TABLE, Type, fields
 from snapkit._internal.time_units import DAY
-from snapkit.analysis.access.policy_parser import RulesError, parse_rules
 from snapkit.emulator.api.access import decrypt, redact_auth_method, variable_stub
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, authorize, route
 from snapkit.emulator.go import go_json, multierror

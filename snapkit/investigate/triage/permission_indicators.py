@@ -8,11 +8,11 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
+from snapkit._internal.model.policy_parser import UNLABELLED, parse_rules
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.acl_lines import attached_workload
 from snapkit.analysis.access.grant import Grant
 from snapkit.analysis.access.permission_changes import compare_acls
-from snapkit.analysis.access.policy_parser import UNLABELLED, parse_rules
 from snapkit.analysis.access.scopes import SECRET_READS
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.indicators.definitions import Indicator, public

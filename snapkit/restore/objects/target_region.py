@@ -6,10 +6,10 @@ from contextlib import suppress
 from functools import cached_property
 
 from snapkit._internal.display.text import listed
+from snapkit._internal.model.policy_parser import extra_keys
 from snapkit._internal.model.servers import AgentConfig, AgentSelf
 from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.types import BY_TABLE
-from snapkit.analysis.access.policy_parser import extra_keys
 from snapkit.analysis.records.packed import REPLICATED
 from snapkit.checks.backup.retired_job_settings import retired_settings
 from snapkit.client.client import Client

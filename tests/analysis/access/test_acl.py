@@ -15,8 +15,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.model.policy_parser import RulesError, parse_rules
 from snapkit.analysis.access.acl import Acl, Grants, matches
-from snapkit.analysis.access.policy_parser import RulesError, parse_rules
 from snapkit.analysis.access.token_resolution import Authority, TokenExpiredError, TokenNotFoundError
 from tests.conftest import ORACLES, path_of
 from tests.support import forge, samples

@@ -8,10 +8,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.model.policy_parser import parse_rules
 from snapkit.analysis.access.acl import Acl, matches, variable
 from snapkit.analysis.access.holder_changes import holder_changes
 from snapkit.analysis.access.permission_changes import with_equivalents
-from snapkit.analysis.access.policy_parser import parse_rules
 from snapkit.investigate.report.handout import handout
 from tests.analysis.access.acl_records import ROOT, policy, token
 from tests.analysis.access.policy_rules import BLOCKS, LEVELS, NAMESPACES, OTHERS, PATHS, namespace

@@ -7,13 +7,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 import snapkit
+from snapkit._internal.model.policy_parser import parse_rules
 from snapkit._internal.schema.codec import pack
 from snapkit.analysis.access.acl import Acl, matches, variable
 from snapkit.analysis.access.capability_words import activities
 from snapkit.analysis.access.holder_changes import holder_changes
 from snapkit.analysis.access.overlaps import overlap
 from snapkit.analysis.access.permission_changes import compare_acls, compare_policies
-from snapkit.analysis.access.policy_parser import parse_rules
 from snapkit.analysis.access.scopes import EQUIVALENT, MANAGEMENT, SCOPES
 from snapkit.analysis.access.who import rights_changes
 from tests.analysis.access.policy_rules import BLOCKS, NAMESPACES, OTHERS, PATHS, namespace

@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
+from snapkit._internal.model.policy_parser import parse_rules
 from snapkit.analysis.access.acl import Acl
-from snapkit.analysis.access.policy_parser import parse_rules
 from snapkit.analysis.access.who import rights
 from tests.analysis.access.acl_records import Open, cluster, policy, token
 

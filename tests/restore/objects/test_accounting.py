@@ -5,7 +5,7 @@ import json
 import pytest
 
 import snapkit
-from snapkit.analysis.access.policy_parser import extra_keys
+from snapkit._internal.model.policy_parser import extra_keys
 from snapkit.restore.objects.selection import matching, omitted_by
 from snapkit.restore.recover import recover
 from tests.cli import run

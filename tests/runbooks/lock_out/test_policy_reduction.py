@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from snapkit._internal.model.acl import AttachedTasks, Policy
+from snapkit._internal.model.policy_parser import UNLABELLED, parse_rules
 from snapkit.analysis.access.acl import Acl, variable
-from snapkit.analysis.access.policy_parser import UNLABELLED, parse_rules
 from snapkit.runbooks.steps.lost_token.policy_reduction import is_way_in, reduced
 from tests.runbooks.lock_out.responder import READS_NODES, READS_VARIABLES
 

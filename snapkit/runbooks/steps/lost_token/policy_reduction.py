@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 
 from snapkit._internal.model.acl import Policy
+from snapkit._internal.model.policy_parser import DENY, LABELLED, UNLABELLED, Rules, parse_rules
 from snapkit.analysis.access.acl import ANONYMOUS, Acl
-from snapkit.analysis.access.policy_parser import DENY, LABELLED, UNLABELLED, Rules, parse_rules
 from snapkit.errors import SnapshotError
 
 

@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from snapkit.analysis.access.hcl import BodyItem, HclError, Object, Value, parse
+from snapkit._internal.model.hcl import BodyItem, HclError, Object, Value, parse
 
 
 def plain(value: Value | list[BodyItem]) -> Any:

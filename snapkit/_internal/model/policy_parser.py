@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from snapkit.analysis.access import hcl
-from snapkit.analysis.access.hcl import BodyItem, Object
+from snapkit._internal.model import hcl
+from snapkit._internal.model.hcl import BodyItem, Object
 from snapkit.errors import SnapshotError
 
 DENY = "deny"
