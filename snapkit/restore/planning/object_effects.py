@@ -20,7 +20,7 @@ from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import differences
 from snapkit.analysis.records.field_labels import change_lines
 from snapkit.client.upload_result import last_writes
-from snapkit.diff.compare import compare
+from snapkit.diff.compare import compare_objects
 from snapkit.restore.messages import FULL_DIFF
 from snapkit.snapshot import Snapshot
 
@@ -91,7 +91,7 @@ class Effect:
 @phase("Comparing the backup with the live state")
 def effects(live: Snapshot, backup: Snapshot) -> list[Effect]:
     """Return the effects of restoring a backup into a cluster with the state `live`."""
-    changes = compare(live, backup, tables=MANAGED)
+    changes = compare_objects(live, backup, tables=MANAGED)
     # by object: path, and text in the ID
     paths: defaultdict[tuple[str, Any], list[tuple[str, str]]] = defaultdict(list)
     row: Any
