@@ -47,7 +47,8 @@ def test_the_actions_are_those_of_the_command(pair, options, flags):
 def test_the_earlier_actions_of_the_first_snapshot_are_left_out():
     changes, everything = snapkit.compare(MONDAY, FRIDAY), snapkit.actions(MONDAY, FRIDAY)
     assert list(changes.actions.columns) == list(everything.columns)
-    assert list(changes.actions.Summary) == list(everything.Summary[everything.Index > changes.a.index])
+    is_earlier = (everything.Index <= changes.a.index).fillna(False)  # Some deletions have no index.
+    assert list(changes.actions.Summary) == list(everything.Summary[~is_earlier])
     assert len(changes.actions) < len(everything)
     assert snapkit.compare(FRIDAY, FRIDAY).actions.empty
 
@@ -59,7 +60,7 @@ def test_the_actions_outlive_the_snapshots_and_do_not_keep_them():
     del backups
     gc.collect()
     assert first() is None
-    changes.actions.drop(columns="Action", inplace=True)
+    del changes.actions["Action"]  # It is a copy.
     assert rows(changes) == listed_by_diff(MONDAY, FRIDAY)
 
 
