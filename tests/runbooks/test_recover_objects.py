@@ -55,8 +55,8 @@ def test_the_newest_backup_with_the_objects_is_named(client: Client, objects: st
     verdict = chosen(client, tmp_path).list_missing(objects)
     assert (verdict.status, "thursday.snap" in repr(verdict)) == ("warning", True)
     if objects.startswith("jobs"):
-        with pytest.raises(StepFailedError, match=r"thursday\.snap"):
-            run_cells("recover-objects", address=client.address, backup=tmp_path, objects=objects)
+        run = run_cells("recover-objects", address=client.address, backup=tmp_path, objects=objects, confirm=CONFIRM)
+        assert run.chosen.name.endswith("thursday.snap")
 
 
 def test_objects_come_from_a_backup_that_the_release_could_not_restore(

@@ -12,6 +12,7 @@ from snapkit._internal.schema.codec import unpack
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.log import Log
 from snapkit.archive import copies
+from snapkit.archive.discovery.listing import list_named
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, edited
 
@@ -23,10 +24,11 @@ DEPENDENCIES = ("root_keys", "acl_roles")
 def older_copies(snapshot: Snapshot) -> list[Path]:
     """Return the older Raft snapshots in the same data directory, newest first. Other snapshots have none."""
     source = Path(snapshot.meta.source)
-    by_index = copies(source.parent) if snapshot.archive.kind == "raft directory" else {}
-    if source not in by_index.values():
+    states = copies(source.parent).values() if snapshot.archive.kind == "raft directory" else ()
+    if source not in states:
         return []
-    return [path for index, path in sorted(by_index.items(), reverse=True) if index < (snapshot.meta.index or 0)]
+    older = [state for state in list_named(map(str, states)) if (state.index or 0) < (snapshot.meta.index or 0)]
+    return [Path(state.source) for state in reversed(older)]
 
 
 def file_of(snapshot: Snapshot) -> str:

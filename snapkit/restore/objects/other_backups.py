@@ -68,22 +68,24 @@ class OtherBackups:
         return [*notes, advice] if notes else []
 
 
-class Repeats:
-    """Of the backups that were opened to choose one, those that the search need not open again."""
+class PassedOver:
+    """The backups that were opened to choose one, and lack an object."""
 
     def __init__(self, objects: Sequence[TableAndKey]) -> None:
-        self.files: set[str] = set()
+        self.files: list[str] = []
+        self.repeats: set[str] = set()  # those of them that the search need not open again
         self._objects = objects
         self._last: dict[tuple[str, ...], _Version] = {}
 
-    def see(self, file: str, backup: Snapshot) -> None:
-        """Remember a backup if the previous one has each of its selected objects, in the same version."""
+    def add(self, file: str, backup: Snapshot) -> None:
+        """Add a backup. It is a repeat if the previous one has each of its selected objects, in the same version."""
+        self.files.append(file)
         with suppress(SnapshotError):  # The search reports it.
             last, self._last = self._last, _selected_versions(backup, self._objects)
             if all(
                 key in last and not _versions_differ(key, version, last[key]) for key, version in self._last.items()
             ):
-                self.files.add(file)
+                self.repeats.add(file)
 
 
 def search_other_backups(

@@ -69,7 +69,7 @@ def withhold_if_harmful(step: Step, accept: Collection[str]) -> Step:
         note = f"{problem} To recover it anyway, {by_name}. For all such objects, {remedy('accept', check=WOULD_UNDO)}."
     else:
         return step
-    return Step(step.obj, "blocked", step.live, step.live_index, step.fields, note=note, _is_withheld=True)
+    return Step(step.obj, "blocked", step.live, step.live_index, step.fields, note=note, is_withheld=True)
 
 
 def harmful_to_create(
@@ -83,4 +83,4 @@ def harmful_to_create(
     steps = [Step(obj, "create") for obj in objects if not obj.problem]
     note_lock_out(client, snapshot, steps, folder)
     note_suspicions(steps, snapshot.mask)
-    return [(step.obj.table, *step.obj.key) for step in steps if withhold_if_harmful(step, ())._is_withheld]
+    return [(step.obj.table, *step.obj.key) for step in steps if withhold_if_harmful(step, ()).is_withheld]

@@ -127,7 +127,8 @@ def test_each_front_end_tells_another_cluster_from_its_own_and_a_rebuilt_one(rel
         with mock.patch.object(Client, "snapshot", side_effect=AssertionError("a download")):
             with pytest.raises(snapkit.SnapshotError, match=WARNING):
                 snapkit.recover(prod, "staging.snap", DB, overwrite=True)
-            recovery = snapkit.recover(prod, "staging.snap", DB, overwrite=True, accept=["preflight.other-cluster"])
+            with pytest.warns(UserWarning, match=WARNING):
+                recovery = snapkit.recover(prod, "staging.snap", DB, overwrite=True, accept=["preflight.other-cluster"])
         assert (WARNING in recovery.warning, recovery._repr_html_().count(WARNING)) == (True, 1)
         assert prod.get("/v1/var/db").value["Items"] == {"value": "staging"}
 

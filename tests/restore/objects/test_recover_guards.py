@@ -38,7 +38,7 @@ def job(name="new", **fields):
 
 
 def step_of(client, table, record, **options):
-    (step,) = snapkit.recover(client, samples.archive({table: [record]}), f"{table}/*", dry_run=True, **options)._steps
+    (step,) = snapkit.recover(client, samples.archive({table: [record]}), f"{table}/*", dry_run=True, **options).step_list
     return step
 
 
@@ -167,7 +167,7 @@ def test_no_display_of_a_recovery_has_a_secret_of_a_job(client, name):
     task = {"Name": saved["Tasks"][0]["Name"], "Driver": "exec", "Env": {"PASSWORD": SECRET}}
     record = job(name, TaskGroups=[{"Name": saved["Name"], "Count": 1, "Tasks": [task]}])
     recovery = snapkit.recover(client, samples.archive({"jobs": [record]}), "jobs/*", dry_run=True)
-    shown = recovery._repr_html_() + recovery.fields.to_json() + repr(recovery._steps[0].obj)
+    shown = recovery._repr_html_() + recovery.fields.to_json() + repr(recovery.step_list[0].obj)
     assert ("PASSWORD" in shown, SECRET in shown) == (True, False)
 
 

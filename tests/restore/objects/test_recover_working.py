@@ -53,7 +53,7 @@ def test_the_command_in_the_note_prints_the_version_that_worked(tmp_path):
 def test_in_another_region_the_note_has_no_command_because_that_would_keep_the_old_region():
     with snapkit.serve(RELEASES / "3.snap", region="east") as cluster:
         client = snapkit.Client(cluster.address, token=cluster.token)
-        (step,) = snapkit.recover(client, RELEASES / "2.snap", "jobs/store/basket", dry_run=True)._steps
+        (step,) = snapkit.recover(client, RELEASES / "2.snap", "jobs/store/basket", dry_run=True).step_list
     for text in (step.note, " ".join(step.obj.todo)):
         assert ("Version 0" in text, "nomad job run" in text) == (True, False)
 
@@ -71,7 +71,7 @@ def test_no_earlier_version_is_advised_for_a_live_job_that_may_work(monkeypatch,
     monkeypatch.setattr("snapkit.restore.recover.find_live", lambda *given: find_live(*given) | change)
     with live(RELEASES / "3.snap") as client:
         recovery = snapkit.recover(client, RELEASES / "2.snap", "jobs/store/ban*", dry_run=True, overwrite=overwrite)
-    (step,) = recovery._steps
+    (step,) = recovery.step_list
     assert ("nomad job run" in step.note, bool(step.obj.todo)) == (is_advised, is_advised)
 
 

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+import warnings
 from contextlib import suppress
 from unittest import mock
 
@@ -30,7 +31,7 @@ def client(tmp_path, monkeypatch):
     """Friday's cluster, which lacks Thursday's job."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
-    for module in ("refusals", "sources"):
+    for module in ("refusals", "discarded_changes"):
         monkeypatch.setattr(f"snapkit.restore.objects.{module}.is_served_snapshot", lambda client: False)
     with live(FRIDAY) as client:
         yield client
@@ -85,7 +86,8 @@ def test_python_needs_accept(client, risk):
     with pytest.raises(RecoverError, match=f"{words}.*{check}"):
         snapkit.recover(client, backup, JOB)
     assert not has_job(client)
-    snapkit.recover(client, backup, JOB, accept=[check])
+    with pytest.warns(UserWarning, match=words):
+        snapkit.recover(client, backup, JOB, accept=[check])
     assert has_job(client)
 
 
@@ -247,7 +249,10 @@ def test_a_directory_yields_no_backup_whose_changes_a_restore_has_discarded(clie
     with live(THURSDAY) as restored:
         ran = run("recover", folder, "jobs/shop/web", "--overwrite", "--confirm", CONFIRM)
         assert (ran.status, "discarded" in ran.err, ran.out) == (2, True, "")
-        with pytest.raises(StepFailedError, match="discarded"):
+        for src in (folder, folder / "*.snap", [*folder.iterdir()]):
+            with warnings.catch_warnings(action="ignore"), pytest.raises(snapkit.SnapshotError, match="discarded.*src"):
+                snapkit.recover(restored, src, "jobs/shop/web", overwrite=True)
+        with pytest.raises(StepFailedError, match="discarded.*`backup`"):
             runbook_at_plan(restored, folder)
         for named in ("./backups/friday.snap", "~/backups/friday.snap", (folder / "friday.snap").as_uri()):
             assert runbook_at_plan(restored, named).verdicts["Choose the backup"].status == "ok"
