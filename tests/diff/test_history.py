@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 import snapkit
-from snapkit.analysis.actions import find_actions, jobs
+from snapkit.analysis.actions import Series, find_actions, jobs
 from snapkit.analysis.actions.selection import Selection
 from snapkit.analysis.timeline import timeline
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -98,11 +98,11 @@ def test_unknown_names_are_errors_with_suggestions() -> None:
 
 def assert_selection_is_exact(snapshots, log=None):
     by_object = {}
-    for action in find_actions(snapshots, log, routine=True):
+    for action in find_actions(Series(snapshots, log), routine=True):
         by_object.setdefault((action.table, action.key), []).append(action)
     assert by_object
     for (table, key), expected in by_object.items():
-        assert find_actions(snapshots, log, routine=True, selection=Selection(table, key.__eq__)) == expected
+        assert find_actions(Series(snapshots, log), routine=True, selection=Selection(table, key.__eq__)) == expected
 
 
 def sample_series():
@@ -153,11 +153,11 @@ def test_only_the_requested_object_is_analyzed(analyzed_jobs):
 
 def test_the_actions_of_a_series_are_found_once(analyzed_jobs):
     with snapkit.open(WEEK[0]) as monday, snapkit.open(WEEK[-1]) as friday:
-        both = find_actions([monday, friday])
+        both = find_actions(Series([monday, friday]))
         count = len(analyzed_jobs)
         timeline(monday, friday)
         assert len(analyzed_jobs) == count
-        alone = find_actions([friday])
+        alone = find_actions(Series([friday]))
         assert alone != both
     assert snapkit.actions(WEEK[-1])["Action"].tolist() == [action.action for action in alone]
 

@@ -5,6 +5,7 @@ import dataclasses
 import pytest
 
 import snapkit
+from snapkit.analysis.actions import Series
 from snapkit.diff.action_screen import ActionScreen
 from snapkit.diff.history import ActionTable, actions_between
 from tests.snapshot import leaking
@@ -43,7 +44,7 @@ def test_a_comparison_shows_secrets_only_with_reveal(open_):
             "text": changes.to_text(),
             "json": changes.to_json(),
             "notebook": changes._repr_html_(),
-            "without an action": list(ActionScreen(changes, snapshots, None).surprises()),
+            "without an action": list(ActionScreen(changes, snapshots, Series(snapshots)).surprises()),
         }
 
     revealed = displays(reveal=True)
@@ -70,13 +71,13 @@ def test_actions_show_secrets_only_with_reveal(before, after, job, secret, opene
 
     def displays(**options):
         history = snapkit.history(f"jobs/{job}", *snapshots, **options)
-        screen = ActionScreen(snapkit.compare(*snapshots, tables=["jobs"], **options), snapshots, None)
+        screen = ActionScreen(snapkit.compare(*snapshots, tables=["jobs"], **options), snapshots, Series(snapshots))
         return [
             history.to_text(),
             history.to_frame()["Changes"].to_csv(),
             [history.record(place) for place in range(len(history.frame))],
             actions_between(snapshots, **options).to_text(),
-            ActionTable(screen.between, snapshots, **options).to_text(),
+            ActionTable(screen.between, Series(snapshots), **options).to_text(),
             list(screen.sections(screen.between)),
         ]
 

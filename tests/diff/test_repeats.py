@@ -14,7 +14,7 @@ import pytest
 
 import snapkit
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, Series
 from snapkit.analysis.actions.display import ActionText
 from snapkit.diff.action_screen import ActionScreen
 from snapkit.diff.repeats import MAX_REPEATS, folded, kind_of_action
@@ -55,7 +55,7 @@ def pair(folder: Path, after: Tables, before: Tables | None = None) -> list[Path
 
 def screen_of(paths: list[Path]) -> str:
     with snapkit.open(paths[0]) as first, snapkit.open(paths[1]) as last:
-        screen = ActionScreen(snapkit.compare(first, last), [first, last], None, folds=True)
+        screen = ActionScreen(snapkit.compare(first, last), [first, last], Series([first, last]), folds=True)
         text = "\n".join(screen.sections(screen.between))
     assert screen.has_folded == ("like this one" in text)
     return text

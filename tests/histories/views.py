@@ -6,7 +6,7 @@ from collections import Counter
 import pandas as pd
 
 import snapkit
-from snapkit.analysis.actions import find_actions
+from snapkit.analysis.actions import Series, find_actions
 from snapkit.analysis.timeline import dated_events, select, write
 from snapkit.investigate.fleet.catalog import Catalog
 from tests.histories.steps import NODE_CHANGES
@@ -36,7 +36,7 @@ def contains(claims, invariant, wider, narrower):
 
 def wider_views_contain_narrower_ones(claims, truth, snapshots, log):
     actions = snapkit.actions(*snapshots, log=log)
-    default = dated_events(snapshots, log=log, only_actions=True)
+    default = dated_events(Series(snapshots, log), only_actions=True)
     events = snapkit.timeline(*snapshots, log=log)
     claims.check("views: timeline", facts(default) == facts(actions), f"{facts(default) - facts(actions)} differ")
     contains(claims, "views: --all", facts(events), facts(default))
@@ -67,7 +67,7 @@ def is_about(fact, name):
 
 
 def all_actions(snapshots, log):
-    return find_actions(snapshots, log, routine=True)
+    return find_actions(Series(snapshots, log), routine=True)
 
 
 def the_log_changes_no_version(claims, truth, snapshots, log):

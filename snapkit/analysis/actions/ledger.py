@@ -9,14 +9,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakKeyDictionary, ref
 
 from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
 from snapkit._internal.time_units import SECOND
-from snapkit.analysis.actions.discarded_backups import discarded
 from snapkit.analysis.actions.from_log import collections_only_in_log
 from snapkit.analysis.actions.jobs import JobActions
 from snapkit.analysis.actions.merge import with_log
@@ -25,13 +24,11 @@ from snapkit.analysis.actions.objects import Action, object_actions
 from snapkit.analysis.actions.periods import Period, indexes_around, periods
 from snapkit.analysis.actions.probes import PROBE_ACTIONS, has_probe_name, is_probe
 from snapkit.analysis.actions.selection import ALL, Selection
+from snapkit.analysis.actions.series import Series
 from snapkit.analysis.actions.tasks import task_actions
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.snapshot import Snapshot
-
-if TYPE_CHECKING:
-    from snapkit.analysis.log import Log
 
 SAME_TIME = SECOND  # the time between two records of one action
 #: For each snapshot, the actions in the period before it, and the series that they were last computed for. A report
@@ -39,38 +36,27 @@ SAME_TIME = SECOND  # the time between two records of one action
 _CACHE: WeakKeyDictionary[Snapshot, tuple[list[ref[Snapshot]], Sequence[Action]]] = WeakKeyDictionary()
 
 
-def ledger(
-    snapshots: Sequence[Snapshot],
-    log: Log | None = None,
-    *,
-    between: bool = False,
-    routine: bool = False,
-    selection: Selection = ALL,
-) -> list[Action]:
+def ledger(series: Series, *, between: bool = False, routine: bool = False, selection: Selection = ALL) -> list[Action]:
     """Return the user actions in order, and the system writes that resemble them.
 
     Args:
-        snapshots: Snapshots of a cluster, in any order.
-        log: The Raft log of one of its servers.
+        series: The snapshots and the log.
         between: Only the writes after the first snapshot, if there are several.
         routine: Include the routine actions.
         selection: Only the actions on these objects.
     """
-    ordered = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-    since = (ordered[0].meta.index or 0) if between and len(ordered) > 1 else 0
-    given = [snapshot.meta.index or 0 for snapshot in ordered]
-    states = all_snapshots(ordered, log)
-    if log is not None:
-        log = log._with_snapshots(ordered)
+    since = series.indexes[0] if between and len(series) > 1 else 0
+    states = series.states
     recent = (period for period in periods(states, selection) if period.until > since)
     actions = [action for period in recent for action in actions_in(period)]
-    if log is not None:
+    if series.log is not None:
+        log = series.log._with_snapshots(series)
         actions = _with_probes(with_log(actions, log, states), actions)
         if selection.has_table("nodes"):
             actions = with_registrations(actions, log, states)
         if routine:
             actions += collections_only_in_log(actions, log)
-        actions = [_between_given(action, given) for action in actions]
+        actions = [_between_given(action, series.indexes) for action in actions]
     actions = [each for each in actions if selection.has(each.table, each.key)]
     actions = [each for each in actions if each.latest_index > since and (routine or not each.is_routine)]
     actions.sort(key=lambda action: action.latest_index)
@@ -116,16 +102,6 @@ def _find_actions(period: Period) -> Iterator[Action]:
 
 
 # -- merging with a Raft log
-
-
-def all_snapshots(snapshots: Sequence[Snapshot], log: Log | None) -> list[Snapshot]:
-    """Return snapshots in order, together with those in the data directory of a log of the same cluster."""
-    others = []
-    if log is not None and all(snapshot.meta.cluster_id == log.cluster_id for snapshot in snapshots):
-        indexes = {snapshot.meta.index for snapshot in snapshots}
-        lost = discarded([*snapshots, *log.snapshots])
-        others = [each for each in log.snapshots if each.meta.index not in indexes and each not in lost]
-    return sorted([*snapshots, *others], key=lambda snapshot: snapshot.meta.index or 0)
 
 
 def _between_given(action: Action, indexes: Sequence[int]) -> Action:

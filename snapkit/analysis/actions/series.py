@@ -19,6 +19,7 @@ from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Progress
 from snapkit.archive.archive_notes import note_copies
+from snapkit.archive.discovery.listing import Dated, oldest_first
 from snapkit.snapshot import Snapshot, Snapshots, enter_snapshots
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.series_arguments import OpenSeries, list_series
@@ -72,12 +73,7 @@ class Series(Sequence[Snapshot]):
 
     def with_log(self, log: Log | None) -> Series:
         """Return the same snapshots with another log, or without one."""
-        if log is self.log:
-            return self
-        series = Series(self, log, self.left_out, self.damaged)
-        if series:
-            series.times = self.times  # They don't depend on the log, and are slow to find.
-        return series
+        return self if log is self.log else Series(self, log, self.left_out, self.damaged)
 
     @cached_property
     def states(self) -> Sequence[Snapshot]:
@@ -105,8 +101,7 @@ class Series(Sequence[Snapshot]):
 
     @cached_property
     def variables(self) -> VariableReader:
-        """Decrypts variables with the root keys of all `states`."""
-        return VariableReader(self.states)
+        return VariableReader(self._snapshots)
 
     def describer(self, reveal: bool = False) -> Describer:
         if reveal not in self._describers:
@@ -122,6 +117,15 @@ class Series(Sequence[Snapshot]):
 def _order(snapshot: Snapshot) -> tuple[int, float]:
     taken = snapshot.meta.taken
     return snapshot.meta.index or 0, 0 if taken is None else taken.timestamp()
+
+
+def in_order_of_time(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
+    """Sort snapshots as a directory lists them. Unlike the Raft index, that also orders those around a restore."""
+    return oldest_first(snapshots, dated)
+
+
+def dated(snapshot: Snapshot) -> Dated:
+    return Dated(snapshot.meta.source, {**snapshot.archive.meta, "Index": snapshot.meta.index})
 
 
 def enter_series(
@@ -150,7 +154,7 @@ def enter_series(
         snapshots = enter_snapshots(stack, list_series(arguments), notes_copy=False, progress=progress)
         if not all(isinstance(argument, Snapshot) for argument in arguments):  # Opening these has shown the note.
             note_copies([snapshot.archive for snapshot in snapshots])
-        series = series_of([*snapshots], notes_left_out=notes_left_out)
+        series = series_of(snapshots, notes_left_out=notes_left_out)
     return series if log is None else series.with_log(enter_log(stack, log, series))
 
 

@@ -9,7 +9,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.files import path_is_file
 from snapkit._internal.schema.types import BY_TABLE, table_name
 from snapkit.cli.app import app
-from snapkit.cli.inputs import opened_all, opened_log
+from snapkit.cli.inputs import opened_series
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument
 from snapkit.cli.output import echo, print_prose
 from snapkit.cli.tables import show_frame
@@ -43,16 +43,16 @@ def history(
     if not files and log is None:
         advice = f"Example: `snapkit history {shlex.quote(object_)} monday.snap tuesday.snap`"
         raise SnapshotError("Missing argument FILE.", advice=advice)
-    with opened_all(files or [], identity) as snapshots, opened_log(log, snapshots) as raft_log:
-        versions = history_of(object_, *snapshots, log=raft_log, reveal=reveal)
+    with opened_series(files or [], log, identity) as series:
+        versions = history_of(object_, series, reveal=reveal)
     if json_:
         show_frame(versions.to_frame(), True, 0)
     else:
         print_prose(f"{versions.to_text()}\n{counted(len(versions.frame), 'action')}. Times are UTC.\n")
         table = table_name(object_.partition("/")[0])
-        if len(snapshots) > 1 and BY_TABLE[table].api_path:
+        if len(series) > 1 and BY_TABLE[table].api_path:
             echo(f"To recover the object as it was in a snapshot: snapkit recover FILE {shlex.quote(object_)}")
-    require_complete(raft_log)
+    require_complete(series.log)
 
 
 def _may_be_file(argument: str) -> bool:

@@ -8,10 +8,10 @@ from pathlib import Path
 from textwrap import wrap
 from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
 
-from snapkit._internal.display.text import counted, told_apart
+from snapkit._internal.display.text import counted
 from snapkit._internal.typed_times import moment_of
 from snapkit.cli.app import app
-from snapkit.cli.inputs import end_of, note_missing, opened_all, opened_log, require_free
+from snapkit.cli.inputs import end_of, note_missing, opened_series, require_free
 from snapkit.cli.options import FILE, Identity, Json, Limit, Output, Overwrite, RaftLog, Tables, argument, option
 from snapkit.cli.output import cell, echo, note, print_result, width
 from snapkit.cli.tables import count_summary, draw, row_limit, show_frame, with_details
@@ -23,8 +23,7 @@ if TYPE_CHECKING:
 
     import pandas as pd
 
-    from snapkit.analysis.log import Log
-    from snapkit.snapshot import Snapshot
+    from snapkit.analysis.actions import Series
 
 
 NARROW = 110  # a narrower terminal has no space for a message column
@@ -77,17 +76,15 @@ def timeline(
         raise SnapshotError("--format requires --output.", advice="Add --output FILE, or use --json.")
     require_free(overwrite, output, inputs=files)
     filters = Filters(kind or (), table or (), job or (), node or (), moment_of(since), end_of(until))
-    with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
+    with opened_series(files, log, identity) as series:
         for name in filters.tables:
-            snapshots[0].records(name)  # raises if there is no such stored table
+            series[0].records(name)  # raises if there is no such stored table
         only_actions = not (all_ or kind or json_ or output is not None)
         if only_actions and not any(filters):
-            _show_all_actions(snapshots, raft_log, row_limit(limit))
-            require_complete(raft_log)
+            _show_all_actions(series, row_limit(limit))
+            require_complete(series.log)
             return
-        events = _filtered_events(
-            snapshots, raft_log, filters, only_actions, is_for_screen=output is None and not json_
-        )
+        events = _filtered_events(series, filters, only_actions, is_for_screen=output is None and not json_)
     if output is not None:
         _write(events.head(limit or len(events)), output, format_, overwrite, json_)
     elif json_:
@@ -96,12 +93,10 @@ def timeline(
         _show_actions(events, row_limit(limit))
     else:
         _show(events, row_limit(limit))
-    require_complete(raft_log)
+    require_complete(series.log)
 
 
-def _filtered_events(
-    snapshots: Sequence[Snapshot], log: Log | None, filters: Filters, only_actions: bool, *, is_for_screen: bool
-) -> pd.DataFrame:
+def _filtered_events(series: Series, filters: Filters, only_actions: bool, *, is_for_screen: bool) -> pd.DataFrame:
     """Return the events that match all filters, and print a note for each filter that matches nothing."""
     from snapkit._internal.progress import phase
     from snapkit.analysis.actions import ActionText
@@ -110,16 +105,16 @@ def _filtered_events(
     from snapkit.analysis.timeline import dated_events, select
     from snapkit.snapshot.ids import keys_named
 
-    clock = Clock.of(*snapshots)
+    clock = Clock.of(*series)
     lay_out = ActionText.__str__ if is_for_screen else ActionText.one_line
     with phase("Building the timeline"):
-        events = dated_events(snapshots, log=log, only_actions=only_actions, clock=clock, lay_out=lay_out)
+        events = dated_events(series, only_actions=only_actions, clock=clock, lay_out=lay_out)
     if not only_actions and clock.note:
         note(clock.note)
     ids: list[str] = []
     if filters.nodes:
         names: dict[tuple[str, ...], set[str]] = {(id_,): set() for id_ in events["Node"].dropna()}
-        names |= names_in("nodes", snapshots, log)
+        names |= names_in("nodes", series, series.log)
         for node in filters.nodes:
             found = [id_ for (id_,) in keys_named("nodes", (node,), names)]
             if not found:
@@ -158,20 +153,16 @@ def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool,
     print_result(json_, {"Path": str(output), "Events": len(events)}, f"{output}: {counted(len(events), 'event')}")
 
 
-def _show_all_actions(snapshots: Sequence[Snapshot], log: Log | None, limit: int) -> None:
+def _show_all_actions(series: Series, limit: int) -> None:
     """Print the actions without a DataFrame, because importing pandas takes longer than the rest."""
-    from snapkit.analysis.actions import ActionFormatter, ActionTimes, author_of, names_of_tokens
+    from snapkit.analysis.actions import author_of
     from snapkit.analysis.actions.ledger import ledger
-    from snapkit.analysis.records.one_cluster import require_one_cluster
 
-    require_one_cluster(snapshots, log)
-    actions = ledger(snapshots, log)
+    actions = ledger(series)
     shown = actions[: limit or None]
-    tokens = told_apart(names_of_tokens(snapshots, log))
-    formatter = ActionFormatter(snapshots, tokens)
     rows = []
-    for action, when in zip(shown, ActionTimes(snapshots).describe(shown), strict=True):
-        rows.append((when, author_of(action, tokens), str(formatter.format(action))))
+    for action, when in zip(shown, series.times.describe(shown), strict=True):
+        rows.append((when, author_of(action, series.distinct_tokens), str(series.formatter().format(action))))
     _draw_actions(rows, len(actions))
 
 

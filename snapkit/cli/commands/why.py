@@ -12,7 +12,7 @@ import typer
 from snapkit._internal.display.shell import shell_line
 from snapkit._internal.urls import as_argument
 from snapkit.cli.app import app
-from snapkit.cli.inputs import opened_all, opened_log
+from snapkit.cli.inputs import opened_series
 from snapkit.cli.options import FILE, Identity, Json, RaftLog, Reveal, argument
 from snapkit.cli.output import UNKNOWN_AUTHORS, echo, print_json, print_prose
 from snapkit.errors import NotInSnapshotError, SnapshotError
@@ -82,9 +82,9 @@ def _explain_and_exit(
     from snapkit.analysis.records.packed import has_tokens
     from snapkit.investigate.why import why as explain
 
-    with opened_all(files, identity) as snapshots, opened_log(log, snapshots) as raft_log:
-        explanation = explain(job, snapshots, log=raft_log, reveal=reveal)
-        log_would_help = log is None and has_tokens(snapshots)
+    with opened_series(files, log, identity) as series:
+        explanation = explain(job, series, reveal=reveal)
+        log_would_help = log is None and has_tokens(series)
     survey = explanation.survey
     needs_attention = explanation.needs_attention if survey is None else bool(survey.jobs)
     if json_:

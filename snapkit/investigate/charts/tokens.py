@@ -10,11 +10,18 @@ from contextlib import ExitStack
 from typing import NamedTuple
 
 from snapkit._internal.display.frames import TIME, typed_frame
-from snapkit._internal.display.text import counted, told_apart
+from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import with_object
-from snapkit.analysis.actions import BY_NOMAD, Action, ActionTimes, find_actions_between, name_of, names_of_tokens
-from snapkit.analysis.actions.discarded_backups import KeptSeries, enter_kept_series
-from snapkit.analysis.log import Log, LogSource, enter_log
+from snapkit.analysis.actions import (
+    BY_NOMAD,
+    Action,
+    Series,
+    enter_series,
+    find_actions,
+    name_of,
+)
+from snapkit.analysis.log import LogSource
+from snapkit.errors import SnapshotError
 from snapkit.investigate.charts.canvas import GAP, LABEL, LEFT, RIGHT, ROW, SMALL, Canvas, Key
 from snapkit.investigate.charts.chart import Chart, canvas_chart, empty_chart, require_rows
 from snapkit.investigate.charts.labels import short, snapshot_name
@@ -75,11 +82,12 @@ def token_chart(
         SnapshotError: A snapshot can't be read, or the snapshots belong to different clusters.
     """
     require_rows(most)
+    if not snapshots and log is None:
+        raise SnapshotError("token_chart() needs a snapshot or a log.")
     with ExitStack() as stack:
-        opened = enter_kept_series(stack, snapshots)
-        opened.sort(key=lambda snapshot: snapshot.meta.index or 0)
-        marks, undated = _action_marks(opened, enter_log(stack, log, opened), found)
-        metas = [snapshot.meta for snapshot in opened]
+        series = enter_series(stack, snapshots, log)
+        marks, undated = _action_marks(series, found)
+        metas = [snapshot.meta for snapshot in series]
     taken = [(meta.created.value, snapshot_name(meta.source)) for meta in metas if meta.created is not None]
     subtitle = f"{TITLE} (without {counted(undated, 'action')} at an unknown time)" if undated else TITLE
     data = typed_frame(COLUMNS, [(*mark[:4], mark.finding or None, mark.severity or None) for mark in marks])
@@ -120,19 +128,19 @@ def _chart_title(marks: Sequence[ActionMark]) -> str:
     return f"{lead}, {counts[lane]:,} by {short(lane)}"
 
 
-def _action_marks(snapshots: KeptSeries, log: Log | None, found: Triage | None) -> tuple[list[ActionMark], int]:
+def _action_marks(series: Series, found: Triage | None) -> tuple[list[ActionMark], int]:
     """Return the user actions in chronological order, and the number omitted because their time is unknown."""
-    between = find_actions_between(snapshots, log)
+    between = find_actions(series, between=True)
     actions = {_action_key(action): action for action in between if action.action not in BY_NOMAD}
     findings: dict[tuple[object, ...], tuple[int, str]] = {}
-    if found is None and (snapshots or log is None):
-        found = triage(snapshots, log=log)
+    if found is None and series:
+        found = triage(series)
     for number, finding in enumerate(() if found is None else found.finding_list, 1):
         for action in finding.actions:
             actions.setdefault(_action_key(action), action)
             findings.setdefault(_action_key(action), (number, finding.severity))
-    tokens = told_apart(names_of_tokens(snapshots, log))
-    windows = ActionTimes(snapshots).windows(list(actions.values()))
+    tokens = series.distinct_tokens
+    windows = series.times.windows(list(actions.values()))
     marks = []
     for (identity, action), (earliest, latest) in zip(actions.items(), windows, strict=True):
         if earliest is not None and latest is not None:

@@ -8,6 +8,7 @@ from datetime import datetime
 from pathlib import PurePosixPath
 from typing import Literal, NamedTuple
 
+from snapkit.analysis.actions import Series
 from snapkit.archive.copy_marks import is_redacted
 from snapkit.findings import UnreadableSource
 from snapkit.investigate.report.sections import CheckedSource
@@ -28,21 +29,20 @@ class EvidenceFile(NamedTuple):
 
 
 def usable_snapshots(checked: Sequence[CheckedSource]) -> list[Snapshot]:
-    """Return the snapshots that have all their records and are from one cluster, the oldest first."""
+    """Return the snapshots that have all their records and are from one cluster."""
     whole = [source.snapshot for source in checked if source.snapshot is not None and not source.damage]
     whole = [snapshot for snapshot in whole if not snapshot._lacks_records]
     counts = Counter(snapshot.meta.cluster_id for snapshot in reversed(whole) if snapshot.meta.cluster_id is not None)
     if counts:
         [(cluster_id, _)] = counts.most_common(1)  # In a tie, that of the last snapshot wins.
         whole = [snapshot for snapshot in whole if snapshot.meta.cluster_id in (None, cluster_id)]
-    return sorted(whole, key=lambda snapshot: snapshot.meta.index or 0)
+    return whole
 
 
 def evidence_files(
     checked: Sequence[CheckedSource],
-    used: Sequence[Snapshot],
+    used: Series,
     skipped: Sequence[CheckedSource],
-    discarded: Sequence[Snapshot] = (),
     unreadable: Sequence[UnreadableSource] = (),
 ) -> list[EvidenceFile]:
     """Return each source with its verdict, the used ones first and in order. See `usable_snapshots()`."""
@@ -61,7 +61,7 @@ def evidence_files(
             file = file._replace(is_redacted=is_redacted(snapshot.archive.meta))
             if id(snapshot) in used_ids:
                 file = file._replace(verdict="intact" if source.report.ok else "errors")
-            elif snapshot in discarded:
+            elif snapshot in used.left_out:
                 file = file._replace(verdict="discarded")
         files.append(file)
     for name, each in zip(names[len(sources) :], unreadable, strict=True):

@@ -38,7 +38,7 @@ def flagged_jobs(incident: Incident) -> list[FlaggedJob]:
     first = incident.snapshots[0]
     first_jobs = first.records("jobs")
     last_jobs = incident.snapshots[-1].records("jobs")
-    last_index = incident.snapshots[-1].meta.index or 0
+    last_index = incident.snapshots.indexes[-1]
     jobs: dict[Key, FlaggedJob] = {}
     for number, finding in sorted(incident.to_review.items(), key=lambda each: each[1].is_standing):
         if finding.is_history or finding.outcome == "undone":

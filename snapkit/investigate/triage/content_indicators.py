@@ -119,7 +119,7 @@ class NewContent:
     def _baseline_content(self) -> Collection[Indicator]:
         """The content indicators of the jobs in the first snapshot; empty if there is no later snapshot."""
         tables = ("jobs", "job_versions") if self._cluster.baseline else ()
-        jobs = chain(*(self._cluster.snapshots[0].records(table).values() for table in tables))
+        jobs = chain(*(self._cluster.series[0].records(table).values() for table in tables))
         distinct = dict.fromkeys(map(bytes, jobs))  # A job often has the same bytes as its newest version.
         return dict.fromkeys(indicator for job in distinct for indicator in job_content(job)).keys()
 
@@ -167,7 +167,7 @@ class NewContent:
     @cached_property
     def _baseline_hosts(self) -> set[Indicator]:
         """The content indicators and hosts in the jobs and variables of the first snapshot."""
-        variables = self._cluster.snapshots[0].records("variables").values()
+        variables = self._cluster.series[0].records("variables").values()
         return {*self._baseline_content, *(address for each in variables for address in self._host_indicators(each))}
 
     # -- token secrets
@@ -187,7 +187,7 @@ class NewContent:
         tokens = {}
         for accessor in self.accessors_in(table, record):
             kind = "management-secret" if accessor in self._cluster.management else "client-secret"
-            tokens[kind] = self._cluster.tokens.get(accessor, "")
+            tokens[kind] = self._cluster.series.tokens.get(accessor, "")
         return tokens
 
     def accessors_in(self, table: str, record: bytes | None) -> list[str]:

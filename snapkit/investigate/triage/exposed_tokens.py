@@ -111,7 +111,7 @@ class Exposures:
 
     def _is_removed(self, action: Action) -> bool:
         """Whether the last snapshot no longer has the secret. The earlier versions of a job stay readable."""
-        if action.latest_index > (self._cluster.snapshots[-1].meta.index or 0):
+        if action.latest_index > self._cluster.series.indexes[-1]:
             return False
         record = self._cluster.remaining(action.table).get(action.key)
         if record is None:
@@ -128,12 +128,12 @@ class Exposures:
             if (accessor in self._cluster.management) != (token_type == "management"):
                 continue
             uses = tuple(use for use in self._uses.get(accessor, ()) if use.latest_index > index)
-            name = plain_line(self._cluster.distinct_names.get(accessor) or accessor[:8])
+            name = plain_line(self._cluster.series.distinct_tokens.get(accessor) or accessor[:8])
             tokens.append(ExposedToken(accessor, name, self._is_revoked(accessor), uses))
         return tokens
 
     def _is_revoked(self, accessor: str) -> bool:
-        last = self._cluster.snapshots[-1]
+        last = self._cluster.series[-1]
         record = self._cluster.remaining("acl_tokens").get((accessor,))
         if record is None:
             return not last._lacks_records  # Otherwise its record may be lost.

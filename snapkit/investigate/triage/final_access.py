@@ -186,7 +186,7 @@ class LastingAccess:
 
     def _find_final_records(self, table: str) -> Mapping[Key, Buffer]:
         records = dict(self._cluster.remaining(table))
-        last_index = self._cluster.snapshots[-1].meta.index or 0
+        last_index = self._cluster.series.indexes[-1]
         for action in self._cluster.all_actions:
             if action.table != table or action.latest_index <= last_index or action.doubt:
                 continue

@@ -9,8 +9,8 @@ from itertools import pairwise
 
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.actions import Action
-from snapkit.analysis.actions.discarded_backups import KeptSeries, discarded
+from snapkit.analysis.actions import Action, Series
+from snapkit.analysis.actions.discarded_backups import discarded
 from snapkit.errors import SnapshotError
 from snapkit.investigate.triage.action_list_types import Trail
 from snapkit.investigate.triage.findings import TriageFinding
@@ -21,7 +21,7 @@ from snapkit.snapshot.cluster_identity import server_ids
 from snapkit.snapshot.series_arguments import warn
 
 
-def left_out_findings(series: KeptSeries, examine: Callable[..., Triage]) -> tuple[list[TriageFinding], list[str]]:
+def left_out_findings(series: Series, examine: Callable[[Series], Triage]) -> tuple[list[TriageFinding], list[str]]:
     """Return the new errors and warnings of each other history, and a sentence on each that can't be examined."""
     findings = []
     failures = []
@@ -39,7 +39,9 @@ def left_out_findings(series: KeptSeries, examine: Callable[..., Triage]) -> tup
         fork_index = max((each.meta.index or 0 for each in shared), default=0)
         examined.update(history)
         try:
-            found = examine(*shared[-RECURRING - 1 :], *history[first_new:])  # enough to recognize the routine
+            found = examine(
+                Series([*shared[-RECURRING - 1 :], *history[first_new:]])
+            )  # enough to recognize the routine
         except SnapshotError as error:  # The kept history still gets its answer.
             failures.append(f"The left-out backups up to {last.meta.source} could not be examined: {error}")
             warn(failures[-1])
@@ -52,7 +54,7 @@ def left_out_findings(series: KeptSeries, examine: Callable[..., Triage]) -> tup
     return findings, list(map(plain_line, failures))
 
 
-def revived_tokens(series: KeptSeries) -> Iterator[Action]:
+def revived_tokens(series: Series) -> Iterator[Action]:
     """Yield the tokens that the lost servers had revoked in a left-out backup, and that new servers have again."""
     times = _snapshot_times(series)
     for before, after in pairwise(each for each in series if each in times):
@@ -69,16 +71,16 @@ def revived_tokens(series: KeptSeries) -> Iterator[Action]:
                 yield Action(Verb.RESTORED, "acl_tokens", key, indexes, after=bytes(token))
 
 
-def with_true_baseline(finding: TriageFinding, series: KeptSeries) -> TriageFinding:
+def with_true_baseline(finding: TriageFinding, series: Series) -> TriageFinding:
     """Count a change in the first kept backup as new if it followed an earlier backup that is left out."""
     return replace(finding, in_baseline=finding.in_baseline and not _is_after_first(finding, series))
 
 
-def _snapshot_times(series: KeptSeries) -> dict[Snapshot, datetime]:
+def _snapshot_times(series: Series) -> dict[Snapshot, datetime]:
     return {each: each.meta.taken for each in (*series, *series.left_out) if each.meta.taken is not None}
 
 
-def _is_after_first(finding: TriageFinding, series: KeptSeries) -> bool:
+def _is_after_first(finding: TriageFinding, series: Series) -> bool:
     earliest = finding.start.earliest if finding.start else None
     return earliest is not None and earliest > min(_snapshot_times(series).values())
 

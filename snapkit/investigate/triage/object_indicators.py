@@ -134,7 +134,7 @@ class ObjectIndicators:
         older = [key for key, token in tokens if 0 < index_of(token, "CreateIndex") < index]
         if not older:
             return None
-        remaining = self._cluster.snapshots[-1].records("acl_tokens")
+        remaining = self._cluster.series[-1].records("acl_tokens")
         return [
             Indicator("older-token-valid", value=public(f"{key[0]!s:.8}"))
             for key in older
@@ -153,7 +153,7 @@ class ObjectIndicators:
     @cached_property
     def _remaining_names(self) -> set[str]:
         """The names of the tokens in the last snapshot."""
-        return {self._tokens[key].name for key in self._cluster.snapshots[-1].records("acl_tokens")}
+        return {self._tokens[key].name for key in self._cluster.series[-1].records("acl_tokens")}
 
     @cached_property
     def _non_expiring_deletions(self) -> Counter[tuple[int, int]]:
@@ -254,7 +254,7 @@ class ObjectIndicators:
     # -- nodes
 
     def _of_node(self, action: Action) -> Iterator[Indicator]:
-        last = self._cluster.snapshots[-1]
+        last = self._cluster.series[-1]
         node = pick(last.records("nodes").get(action.key, EMPTY_MAP), {"SchedulingEligibility": None})
         history = self._cluster.history["nodes", action.key]
         was_undone = any(

@@ -38,8 +38,10 @@ class RegisteredAttacks:
     def _final_jobs(self) -> dict[Key, Buffer]:
         cluster = self._cluster
         jobs = dict(cluster.remaining("jobs"))
-        last = cluster.snapshots[-1].meta.index or 0
-        if cluster.log is None or cluster.log._is_restored_after(last):  # A restore may have undone a repair.
+        last = cluster.series.indexes[-1]
+        if cluster.series.log is None or cluster.series.log._is_restored_after(
+            last
+        ):  # A restore may have undone a repair.
             return jobs
         for action in cluster.all_actions:
             if action.table != "jobs" or action.latest_index <= last or action.doubt:

@@ -25,7 +25,7 @@ def lower_returns(matches: Sequence[Match], cluster: ClusterActions) -> list[Mat
 
     @cache
     def originals(table: str) -> list[Mapping[bytes, Any]]:
-        return [_granting_fields(bytes(record)) for record in cluster.snapshots[0].records(table).values()]
+        return [_granting_fields(bytes(record)) for record in cluster.series[0].records(table).values()]
 
     def is_return(action: Action) -> bool:
         if action.table not in _TABLES or action.action not in (Verb.CREATED, Verb.CHANGED):

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 from snapkit._internal.display.text import listed
-from snapkit.analysis.log import Log
+from snapkit.analysis.actions import Series
 from snapkit.archive.copy_marks import is_redacted
-from snapkit.snapshot import Snapshot, Snapshots
-from snapkit.snapshot.series_arguments import OpenSeries
+from snapkit.snapshot import Snapshot
 
 MAX_NAMED = 3  # files in a sentence
 
 
-def unread_parts(arguments: Sequence[Snapshots], snapshots: Sequence[Snapshot], log: Log | None) -> Iterator[str]:
-    """Yield a few sentences on each kind of gap. `snapshots` are all that were opened for the `arguments`."""
-    if log is not None and log.lost_entries:
-        yield f"The Raft log is damaged. {log.lost_entries} To examine these writes, use the log of another server."
-    if names := [name for each in arguments if isinstance(each, OpenSeries) for name in each._damaged]:
-        yield f"Damaged backups were not examined: {listed(names, MAX_NAMED)}."
+def unread_parts(series: Series) -> Iterator[str]:
+    """Yield a few sentences on each kind of gap."""
+    if series.log is not None and (lost := series.log.lost_entries):
+        yield f"The Raft log is damaged. {lost} To examine these writes, use the log of another server."
+    if series.damaged:
+        yield f"Damaged or unreadable backups were not examined: {listed(series.damaged, MAX_NAMED)}."
+    snapshots = [*series, *series.left_out]
     if names := [each.meta.source for each in snapshots if each._lacks_records]:
         yield f"Salvaged copies lack records: {listed(names, MAX_NAMED)}."
     if names := [each.meta.source for each in snapshots if is_redacted(each.archive.meta)]:

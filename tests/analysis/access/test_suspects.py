@@ -4,7 +4,7 @@ import pytest
 from msgpack import Timestamp
 
 import snapkit
-from snapkit.analysis.actions import find_actions
+from snapkit.analysis.actions import Series, find_actions
 from snapkit.findings import Finding
 from tests.investigate.triage.builders import policy, put, snapshots, token
 
@@ -22,7 +22,7 @@ def could(tmp_path, steps, table, name):
     for number, archive in enumerate(snapshots(*steps)):
         (tmp_path / f"{number}.snap").write_bytes(archive)
     with snapkit.Backups(tmp_path) as backups:
-        *_, action = (each for each in find_actions(backups.snapshots) if (each.table, each.key) == (table, (name,)))
+        *_, action = (each for each in find_actions(Series(backups)) if (each.table, each.key) == (table, (name,)))
         actors = backups.who_could(action).set_index("Name")
         return {name: actors["Could"][name] for name in backups.suspects(action)["Name"]}
 

@@ -8,7 +8,15 @@ import pytest
 import snapkit
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import pack
-from snapkit.analysis.actions import Action, ActionFormatter, author_phrase, find_actions, name_of, names_of_tokens
+from snapkit.analysis.actions import (
+    Action,
+    ActionFormatter,
+    Series,
+    author_phrase,
+    find_actions,
+    name_of,
+    names_of_tokens,
+)
 from snapkit.analysis.actions.objects import capabilities_of
 from snapkit.analysis.records.changed_fields import describe_changes
 from snapkit.analysis.records.excerpts import message_of
@@ -49,7 +57,7 @@ def test_the_text_that_rules_match_is_frozen():
         log = snapkit.open_log(DATA / folder / "server") if folder == "who-did-it" else None
         tokens = names_of_tokens(snapshots, log)
         formatter = ActionFormatter(snapshots, tokens)
-        for action in find_actions(snapshots, log, routine=True):
+        for action in find_actions(Series(snapshots, log), routine=True):
             assert formatter.format(action) == formatter.format(replace(action, detail="reworded"))
             allows = [capabilities_of(action.after)] if action.table == "acl_policies" else []
             if action.detail:
@@ -101,7 +109,7 @@ def test_no_change_is_dropped_and_values_need_reveal():
 @pytest.mark.essential
 def test_only_reveal_tells_that_a_new_value_resembles_the_old_one():
     snapshots = [snapkit.open(path) for path in sorted((DATA / "who-did-it").glob("*.snap"))]
-    [action] = [each for each in find_actions(snapshots, between=True) if each.key == ("shop", "payments/psp")]
+    [action] = [each for each in find_actions(Series(snapshots), between=True) if each.key == ("shop", "payments/psp")]
     masked, revealed = (ActionFormatter(snapshots, {}, reveal).format(action) for reveal in (False, True))
     assert (masked.changes, masked.insights) == (('item "key" changed',), ())
     assert action.detail == "item key changed to a new value"

@@ -10,7 +10,7 @@ import pytest
 import snapkit
 from snapkit import archive
 from snapkit._internal.schema.types import BY_TABLE
-from snapkit.analysis.actions import BY_NOMAD, actions, find_actions_between
+from snapkit.analysis.actions import BY_NOMAD, Series, actions, find_actions
 from snapkit.analysis.actions.jobs import JobActions
 from snapkit.analysis.records.packed import is_dead
 from snapkit.diff.history import history
@@ -86,7 +86,7 @@ def test_triage_does_not_report_a_rollback():
 
 def test_triage_does_not_count_a_rollback_among_the_actions_of_users():
     with snapkit.open(BEFORE) as before, snapkit.open(AFTER) as after:
-        cluster = ClusterActions([before, after], log=None, reveal=False)
+        cluster = ClusterActions(Series([before, after]), reveal=False)
     assert "rolled back" in [action.action for action in cluster.all_actions]
     assert "rolled back" not in [action.action for action in cluster.user_actions]
 
@@ -122,7 +122,7 @@ def test_nomad_keeps_a_job_with_a_tagged_version(tag, done):
     states = forge.state(*packed), forge.state()
     before, after = (forge.archive(each, forge.meta_json(len(each), Index=i)) for i, each in enumerate(states, 10))
     with snapkit.open(before) as first, snapkit.open(after) as last:
-        assert [action.action for action in find_actions_between([first, last], routine=True)] == [done]
+        assert [action.action for action in find_actions(Series([first, last]), between=True, routine=True)] == [done]
         assert len(snapkit.compare(first, last).managed_objects) == (done == "purged")
 
 

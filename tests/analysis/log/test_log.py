@@ -16,6 +16,7 @@ from snapkit._internal.raftlog.entries import Entries, Entry, read_entries, writ
 from snapkit._internal.raftlog.requests import REQUESTS
 from snapkit._internal.schema.codec import go_duration, pack, text, unpack
 from snapkit._internal.schema.types import BY_TABLE
+from snapkit.analysis.actions import Series
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.log import Log
 from snapkit.analysis.log.written_objects import objects_of, request_json
@@ -286,7 +287,7 @@ def test_a_conditional_write_that_servers_refused_changes_nothing() -> None:
     refused = "tried to write"
     assert list(log.writes["Action"]) == ["created", refused, "changed", refused, "deleted", refused]
     assert unpack(log.record("variables", "shop", "k/v", index=4))[b"Data"] == b"a=3"
-    assert [action.action for action in ledger([], log)] == ["created", "changed", "deleted"]
+    assert [action.action for action in ledger(Series([], log))] == ["created", "changed", "deleted"]
     later = Log(Entries(Path("raft.db"), entries[2:4]), [])  # perhaps the variable was locked before
     assert list(later.writes["Action"]) == ["wrote", "deleted"]
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from snapkit.analysis.actions import Series
 from snapkit.investigate.report.advice_line import what_to_do
 from snapkit.investigate.report.facts import gather_facts
 from tests.investigate.triage.builders import MINER, gone, job, policy, secret_of, token, variable, with_log
@@ -15,7 +16,7 @@ def advice(*steps):
     series, log = with_log(*steps)
     texts = []
     for evidence in (None, log):
-        lines = what_to_do(gather_facts(series, evidence, None), [])
+        lines = what_to_do(gather_facts(Series(series, evidence), None), [])
         texts.append(" ".join(line for line in lines if not line.startswith("Find out what is wrong")))
     return texts
 

@@ -5,6 +5,7 @@ import pytest
 import snapkit
 from snapkit._internal.model.decoding import read
 from snapkit._internal.model.jobs import Job
+from snapkit.analysis.actions import Series
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.investigate.report import facts
 from snapkit.investigate.triage.result import Triage
@@ -27,7 +28,7 @@ def test_an_earlier_outage_is_found_if_its_job_gets_no_row(monkeypatch):
     monkeypatch.setattr(facts, "MAX_DETAILED", 0)
     # In this order, the jobs that broke on Friday have recovered.
     with snapkit.open(path_of("outage/friday")) as first, snapkit.open(path_of("outage/thursday")) as last:
-        whole, cut = (facts.gather_facts([first, last], None, Triage("a", ()), rows) for rows in (None, 0))
+        whole, cut = (facts.gather_facts(Series([first, last]), Triage("a", ()), rows) for rows in (None, 0))
     assert whole.down_earlier
     assert cut.down_earlier == whole.down_earlier
     assert cut.in_trouble == whole.in_trouble

@@ -6,6 +6,7 @@ import pytest
 
 import snapkit
 from snapkit._internal.raftlog.entries import NOOP, Entries, Entry
+from snapkit.analysis.actions import Series
 from snapkit.analysis.log import Log
 from snapkit.investigate.report import facts
 from snapkit.investigate.report.advice_line import what_to_do
@@ -19,7 +20,7 @@ HOLDS_TOKEN = {"Env": {"NOMAD_TOKEN": secret_of("root")}}
 
 
 def incident_of(*steps):
-    return facts.gather_facts(list(map(snapkit.open, snapshots(*steps))), None, None)
+    return facts.gather_facts(Series(map(snapkit.open, snapshots(*steps))), None)
 
 
 def focus_of(found):

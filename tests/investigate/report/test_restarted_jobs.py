@@ -5,6 +5,7 @@ import pytest
 import snapkit
 from snapkit._internal.display.incident_picture import State
 from snapkit._internal.display.theme import tone_of
+from snapkit.analysis.actions import Series
 from snapkit.investigate.report import facts
 from snapkit.investigate.report.advice_line import what_to_do
 from snapkit.investigate.report.flagged_jobs import flagged_jobs
@@ -25,7 +26,7 @@ def incident_of(tmp_path):
             path = tmp_path / f"{position}.snap"
             path.write_bytes(archive)
             series.append(snapkit.open(path))
-        return facts.gather_facts(series, None, found)
+        return facts.gather_facts(Series(series), found)
 
     return gather
 

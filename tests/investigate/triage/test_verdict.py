@@ -191,7 +191,10 @@ def test_a_backup_that_was_skipped_as_damaged_makes_the_answer_incomplete(tmp_pa
     with pytest.warns(SeriesWarning), snapkit.Backups(tmp_path) as backups:
         results = triage(backups), backups.triage()
     for found in results:
-        assert (found.exit_status, found.unread) == (status, (f"Damaged backups were not examined: {damaged}.",))
+        assert (found.exit_status, found.unread) == (
+            status,
+            (f"Damaged or unreadable backups were not examined: {damaged}.",),
+        )
         assert found.heading[0].startswith("Triage is incomplete.")
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit.analysis.actions import Series
 from snapkit.investigate.why import SnapshotSeries
 from tests.investigate.why.cluster import EXIT, Cluster
 
@@ -38,5 +39,5 @@ def test_a_clean_exit_after_a_restart_is_a_failure_only_for_a_service(job_type, 
     alloc["TaskStates"]["app"] |= {"State": "running", "Failed": False, "Restarts": 1}
     cluster.save()
     with snapkit.open(cluster.archives[-1]) as snapshot:
-        [seen] = SnapshotSeries([snapshot], None, reveal=False).observations(("default", "web"))
+        [seen] = SnapshotSeries(Series([snapshot]), reveal=False).observations(("default", "web"))
     assert (seen.attempts[-1].fault is not None) == has_failed

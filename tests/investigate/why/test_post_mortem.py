@@ -17,6 +17,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit.analysis.actions import Series
 from snapkit.investigate.report.facts import gather_facts
 from snapkit.investigate.why import MAX_EARLIER
 from tests.cli import run
@@ -306,7 +307,7 @@ def test_snapshots_have_the_times_of_releases(workarounds):
 
 
 def test_the_report_explains_the_earlier_outages_of_jobs_that_are_down_or_have_recovered(dairy):
-    jobs = {job.key[1]: job for job in gather_facts(dairy, None, None).jobs}
+    jobs = {job.key[1]: job for job in gather_facts(Series(dairy), None).jobs}
     [earlier] = jobs["label-printer"].other_outages
     assert trigger(earlier).object == ELM
     assert trigger(jobs["tanker-routing"].explanation).object == ASH

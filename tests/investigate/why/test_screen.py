@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from snapkit.analysis.actions import Series
 from snapkit.investigate.why import explain
 from snapkit.investigate.why.health_history import Moment, history_rows
 from snapkit.investigate.why.series import SnapshotSeries
@@ -15,7 +16,7 @@ from tests.investigate.why.recorded_outages import CAUSES
 
 @pytest.fixture(scope="module")
 def explanations(days):
-    series = SnapshotSeries(days, None, reveal=False, whole_ledger=True)
+    series = SnapshotSeries(Series(days), reveal=False, whole_ledger=True)
     keys = [key for key in series.latest.jobs if key[1] in CAUSES or "/".join(key) in CAUSES]
     assert len(keys) > 20
     return [explain(series, key) for key in keys]

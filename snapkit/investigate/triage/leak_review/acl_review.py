@@ -13,10 +13,9 @@ from snapkit._internal.display.text import key_text
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.rotation import delete_command
-from snapkit.analysis.actions import ActionTimes, find_actions, mask_of, names_of_tokens
+from snapkit.analysis.actions import ActionTimes, Series, find_actions, mask_of, names_of_tokens
 from snapkit.analysis.actions.objects import Action
 from snapkit.analysis.actions.selection import Selection
-from snapkit.analysis.log import Log
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.investigate.triage.acl_records import as_policy, has_expired
@@ -36,17 +35,15 @@ _NEW_TOKEN = "Create a new one only if you know its owner, and who asked for it.
 
 
 class AclReview:
-    """The ACL objects of one cluster. `given`: the user's snapshots. `states`: these and those of the log, in order."""
+    """The ACL objects of one cluster. Names and times also come from the snapshots of the log."""
 
-    def __init__(
-        self, given: Sequence[Snapshot], states: Sequence[Snapshot], log: Log | None, now: datetime | None
-    ) -> None:
-        self._given = given
-        self._states = states
-        self._log = log
+    def __init__(self, series: Series, now: datetime | None) -> None:
+        self._series = series
+        self._states = states = series.states
+        self._log = series.log
         self._now = None if now is None else pd.to_datetime(now, utc=True)
-        self._baseline = min(given, key=lambda snapshot: snapshot.meta.index or 0) if len(given) > 1 else None
-        self._tokens = names_of_tokens(states, log)
+        self._baseline = series[0] if len(series) > 1 else None
+        self._tokens = names_of_tokens(states, series.log)
         self._times = ActionTimes(states)
         self._mask = mask_of(states, reveal=False)
 
@@ -69,7 +66,7 @@ class AclReview:
     def _writes_by_object(self, table: str) -> dict[Key, list[Action]]:
         """Return the writes of each object in the period, the oldest first. An object that was deleted has none."""
         by_key: dict[Key, list[Action]] = defaultdict(list)
-        for action in find_actions(self._given, self._log, between=True, routine=True, selection=Selection(table)):
+        for action in find_actions(self._series, between=True, routine=True, selection=Selection(table)):
             if self._was_reverted(action):
                 continue
             if action.after is not None:

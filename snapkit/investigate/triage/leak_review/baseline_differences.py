@@ -22,12 +22,14 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.acl import Role
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import decoded
+from snapkit._internal.model.policy_parser import DENY
 from snapkit._internal.schema.codec import as_list
 from snapkit._internal.schema.credentials import mask_credentials
+from snapkit._internal.source_notes import source_notes, warn
 from snapkit.analysis.access.acl import split_name
 from snapkit.analysis.access.acl_lines import attached_workload
-from snapkit.analysis.access.policy_parser import DENY
-from snapkit.analysis.actions.discarded_backups import discarded, without_discarded
+from snapkit.analysis.actions import enter_series
+from snapkit.analysis.actions.discarded_backups import describe_discarded
 from snapkit.analysis.records.changed_fields import changes_of, noun
 from snapkit.analysis.records.field_labels import change_lines
 from snapkit.analysis.records.node_fields import is_configured
@@ -43,7 +45,7 @@ from snapkit.investigate.triage.leak_review.job_differences import (
     new_job_reason,
 )
 from snapkit.investigate.triage.permission_indicators import acl_of, gained
-from snapkit.snapshot import Snapshot, Snapshots, enter_series
+from snapkit.snapshot import Snapshot, Snapshots
 from snapkit.snapshot.ids import job_of_run
 
 #: A heartbeat changes the ModifyIndex of a node, and a new allocation can change that of a job.
@@ -96,16 +98,13 @@ def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
     Raises:
         SnapshotError: There are fewer than two snapshots, one can't be read, or they are from different clusters.
     """
-    with ExitStack() as stack:
-        opened = enter_series(stack, snapshots, takes_log=False)
+    with source_notes(takes_log=False), ExitStack() as stack:
+        series = enter_series(stack, snapshots, notes_left_out=False)
+        opened = series if len(series) > 1 else [*series.left_out, *series]  # A discarded backup is still a baseline.
         if len(opened) < 2:
             raise SnapshotError("baseline_differences() needs at least two snapshots.")
-        require_one_cluster(opened)
-        lost = discarded(opened)
-        if len(opened) - len(lost) > 1:
-            opened = sorted(without_discarded(opened), key=lambda snapshot: snapshot.meta.index or 0)
-        else:  # A discarded backup is still a baseline.
-            opened = [*lost, *(snapshot for snapshot in opened if snapshot not in lost)]
+        if series.left_out and len(series) > 1:
+            warn(describe_discarded(series.left_out))
         rows = [(row.kind, row.name, row.reason) for row in net_differences(opened[0], opened[-1])]
     return typed_frame(("Kind", "Name", "Reason"), rows)
 

@@ -20,9 +20,8 @@ from snapkit._internal.parameters import normalize_arguments
 from snapkit._internal.schema.credentials import mask_credentials, names_credential
 from snapkit.analysis.access.holders import Holders
 from snapkit.analysis.access.rotation import Secret, exposed, text_fields, unseen_jobs
-from snapkit.analysis.actions.discarded_backups import discarded
-from snapkit.analysis.actions.ledger import all_snapshots
-from snapkit.analysis.log import Log, LogSource, enter_log
+from snapkit.analysis.actions import Series, enter_series
+from snapkit.analysis.log import LogSource
 from snapkit.analysis.records.packed import has_tokens
 from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.investigate.triage.leak_review.acl_review import AclReview
@@ -32,7 +31,7 @@ from snapkit.investigate.triage.leak_review.lock_out_rows import (
     lock_out_steps,
     unless_in_use,
 )
-from snapkit.snapshot import Snapshot, Snapshots, enter_series
+from snapkit.snapshot import Snapshot, Snapshots
 
 #: The kinds of secrets, in the order of rotation.
 _KINDS = ("token", "root key", "variable", "job", "auth method", "CSI volume", "node")
@@ -102,25 +101,20 @@ def rotation_list(
     if not snapshots and log is None:
         raise SnapshotError("No snapshot is specified.", advice="Pass one from before the leak, and a current one.")
     with ExitStack() as stack:
-        given = enter_series(stack, snapshots)
-        given += [lost for snapshot in given for lost in snapshot._discarded if lost not in given]
-        lost = discarded(given)
-        current = [snapshot for snapshot in given if snapshot not in lost]
-        log = enter_log(stack, log, current)
-        rotation = plan_rotation(given, log, token, now)
-        clients = _client_tokens(current)
+        series = enter_series(stack, snapshots, log, notes_left_out=False)
+        rotation = plan_rotation(series, token, now)
+        clients = _client_tokens(series)
     rows = [row for step in rotation.lock_out for row in _lock_out_rows(step)]
     rows += rotation.others
     rows = [_sparing_own_token(row, clients) for row in rows]
     return typed_frame([name.capitalize() for name in RotationRow._fields], rows, main=("Step", "Label", "Instruction"))
 
 
-def _client_tokens(snapshots: Sequence[Snapshot]) -> set[str]:
+def _client_tokens(series: Series) -> set[str]:
     """Return the accessor IDs of the client tokens in the newest snapshot."""
-    if not snapshots:
+    if not series:
         return set()
-    newest = max(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-    return {accessor for accessor, token in Holders(newest, None).tokens.items() if token.type == "client"}
+    return {accessor for accessor, token in Holders(series[-1], None).tokens.items() if token.type == "client"}
 
 
 def _sparing_own_token(row: RotationRow, clients: Container[str]) -> RotationRow:
@@ -132,17 +126,10 @@ def _sparing_own_token(row: RotationRow, clients: Container[str]) -> RotationRow
 
 
 def plan_rotation(
-    snapshots: Sequence[Snapshot],
-    log: Log | None = None,
-    token: str | None = None,
-    now: datetime | None = None,
-    *,
-    with_secrets: bool = True,
+    series: Series, token: str | None = None, now: datetime | None = None, *, with_secrets: bool = True
 ) -> Rotation:
     """Return the steps behind `rotation_list()`. Without the secrets they cost little, because no job is read."""
-    lost = discarded(snapshots)
-    current = [snapshot for snapshot in snapshots if snapshot not in lost]
-    states = all_snapshots(current, log)
+    states, lost, log = series.states, series.left_out, series.log
     last = states[-1] if states else None
     if now is None and last is not None:
         now = last.meta.created
@@ -150,7 +137,7 @@ def plan_rotation(
     # One of them is the leaked token itself.
     needs_lock_out = token is None or sum(secret.kind in _OF_LOCK_OUT for secret in secrets) > 1
 
-    rows = list(AclReview(current, states, log, now).rows(with_unchanged=needs_lock_out))
+    rows = list(AclReview(series, now).rows(with_unchanged=needs_lock_out))
     reviewed_tokens = {row.command for row in rows if row.command}
     if secrets:
         rows += _secret_rows([secret for secret in secrets if secret.command not in reviewed_tokens], [*lost, *states])

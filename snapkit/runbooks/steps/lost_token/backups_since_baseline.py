@@ -10,9 +10,10 @@ from contextlib import ExitStack
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted
+from snapkit.analysis.actions import series_of
+from snapkit.archive.discovery.listing import ListedBackup
 from snapkit.errors import SnapshotError, as_sentence
 from snapkit.investigate.triage.leak_review.rotation_list import Rotation, plan_rotation
-from snapkit.restore.newest_backup_of_cluster import ListedBackup
 from snapkit.runbooks.engine.skipped_backups import SkippedBackup, of_nomad
 from snapkit.runbooks.runbook import Runbook
 from snapkit.snapshot import Snapshot
@@ -82,7 +83,9 @@ class BackupsSinceBaseline:
         """Return what to do about the leak of a token. `states` has that token, and ends with the live state."""
 
         def plan(*backups: Snapshot) -> Rotation:
-            return plan_rotation([*backups, *states], token=accessor, now=self._run.now)
+            return plan_rotation(
+                series_of([*backups, *states], notes_left_out=False), token=accessor, now=self._run.now
+            )
 
         try:
             return plan(*self._opened)

@@ -12,7 +12,7 @@ from snapkit._internal.display.text import key_text
 from snapkit._internal.schema.codec import Buffer
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.acl import ANONYMOUS
-from snapkit.analysis.actions import Action, ActionTimes, author_of, names_of_tokens
+from snapkit.analysis.actions import Action, ActionTimes, Series, author_of, names_of_tokens
 from snapkit.analysis.actions.ledger import ledger
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.records.packed import Key, Records, index_of
@@ -132,20 +132,19 @@ def authorships(situation: Situation, found: Sequence[NetDifference]) -> dict[st
     """Return the authors and the time of each difference, by its ID."""
     if situation.baseline is None or not found:
         return {}
-    states = [situation.baseline, *situation.evidence[:1], situation.live]
+    states = Series([situation.baseline, *situation.evidence[:1], situation.live])
     writes: dict[tuple[str, Key], list[Action]] = defaultdict(list)
     for action in ledger(states, between=True):
         writes[action.table, action.key].append(action)
     tokens = names_of_tokens([*situation.saved, *states])
     if situation.leaked:
         tokens[situation.leaked] = f"{tokens.get(situation.leaked) or situation.leaked[:8]} (LEAKED)"
-    times = ActionTimes(states)
     result = {}
     for difference in found:
         of_object = writes[difference.table, difference.key]
         # Later writes are not part of this version: a reduction, or a newer release. A node has no such index.
         own = [each for each in of_object if each.limits[0] <= difference.raft_index or difference.table == "nodes"]
-        result[difference.id] = _summarize_authors(own, tokens, times, situation.leaked)
+        result[difference.id] = _summarize_authors(own, tokens, states.times, situation.leaked)
     return result
 
 
