@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-from snapkit._internal.schema.types import ANY, LIST_NAMES, Field, Type, fields
+from snapkit._internal.schema.types import ANY, LIST_NAMES, Field, Type, fields, parse_type
 from snapkit.errors import NotInSnapshotError, suggest
 
 MAX_KEY_PARTS = 20  # A key with more dots than this must be written in brackets.
@@ -20,6 +20,8 @@ _PATH = re.compile(r'[^.\[\]"]+(?:\.[^.\[\]"]+|\[(?:"[^"]+"|\d{1,9})\])*')
 _UNUSABLE_KEY = re.compile(r'["\\\x00-\x1f]')
 #: The fields that name an item of a list, as in `TaskGroups["front"]`.
 _ITEM_NAMES = tuple(dict.fromkeys(LIST_NAMES.values()))
+#: The fields of a topology that are stored as bytes, with the types that `computed_fields.py` gives them.
+_TOPOLOGY_TYPES = {"Nodes": "[]int", "Distances": "[][]int"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +67,8 @@ def resolve(root: Type, text: str) -> Path:
             type_, has_many = type_.element or ANY, True
         key = quoted or number or name
         inner = _field_in(type_, key, text)
+        if type_.struct == "numalib.Topology" and inner.name in _TOPOLOGY_TYPES:
+            inner = replace(inner, type=parse_type(_TOPOLOGY_TYPES[inner.name]))
         if rest or through_items or field.secret or _UNUSABLE_KEY.search(key):
             json_key = inner.json or key
             rest += f".{json_key}" if through_items or type_.kind == "struct" else f'["{json_key}"]'

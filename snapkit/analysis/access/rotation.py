@@ -292,7 +292,7 @@ def unseen_jobs(
                 continue
             job = json_of("jobs", bytes(record)) if reveal else {}  # much faster, but it can't mask
             if not job:
-                job = snapshot.at(table, position, reveal=reveal)
+                [job] = snapshot.objects(table, positions=[position], reveal=reveal)
             yield (str(job.get("Namespace")), str(job.get("ParentID") or job.get("ID"))), job
 
 

@@ -8,11 +8,10 @@ from datetime import datetime
 from functools import cache, cached_property
 
 from snapkit._internal.display.dates import format_timestamp
-from snapkit._internal.model.policy_parser import Rules, RulesError, parse_rules
+from snapkit._internal.model.policy_parser import RulesError
 from snapkit.analysis.access.acl import Acl
 from snapkit.analysis.access.holder_permissions import Access
 from snapkit.analysis.access.holders import Subject
-from snapkit.analysis.access.record_fields import field_of
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
 
@@ -89,6 +88,3 @@ class Authority:
                 )
         acl = Acl(management=True) if holder.management else self._access.acl(holder.policies)
         return Identity(acl, accessor, holder.name, frozenset(holder.policies), frozenset(holder.roles))
-
-    def rules(self, policy: str) -> Rules:
-        return parse_rules(field_of(self._snapshot.get("acl_policies", policy), "Rules", str))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from operator import itemgetter
 from typing import Any
@@ -25,7 +24,6 @@ from snapkit.emulator.api.core import (
 from snapkit.emulator.api.lists import Selection, full_list, paginate
 from snapkit.emulator.api.table import Row
 from snapkit.emulator.go import zero_struct
-from snapkit.errors import SnapshotError
 from snapkit.snapshot.keyring import Keyring
 from snapkit.snapshot.wrapped_root_keys import KeyringError
 
@@ -162,10 +160,8 @@ def acl_token(api: Api, request: Request) -> Response:
 
 def _acl_token(api: Api, accessor: str) -> Response:
     """Return a complete token, with the current names of its roles."""
-    token = api.get("acl_tokens", accessor, missing="ACL token not found")
-    if token.get("Roles"):
-        roles = api.table("acl_roles")
-        token["Roles"] = [link | {"Name": role["Name"]} for link in token["Roles"] if (role := roles.find(link["ID"]))]
+    token = api.computed("acl_tokens", accessor, missing="ACL token not found")
+    if token.get("Roles") is not None:
         token["Policies"] = token["Policies"] or []  # Nomad copies such a token, which turns nil into an empty list
     return Response(token, token["ModifyIndex"])
 
@@ -188,9 +184,7 @@ def acl_policy_self(api: Api, request: Request) -> Response:
 def acl_policy(api: Api, request: Request) -> Response:
     name = request.path["name"]
     authorize(request.acl.management or name == "anonymous" or name in request.identity.policies)
-    policy = api.get("acl_policies", name, missing="ACL policy not found")
-    with suppress(SnapshotError):  # the rules can't be parsed
-        policy["RulesJSON"] = api.authority.rules(name)
+    policy = api.computed("acl_policies", name, missing="ACL policy not found")
     return Response(policy, policy["ModifyIndex"])
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -11,7 +10,6 @@ from typing import Any
 from urllib.parse import unquote_plus
 
 from snapkit._internal.model.statuses import CLIENT_TERMINAL, SERVER_TERMINAL
-from snapkit._internal.schema.codec import decompress_payload
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, Stub, check_uuid, query_meta, route
 from snapkit.emulator.api.lists import Selection, full_list, in_namespaces, namespace_filter, paginate, select_page
 from snapkit.emulator.api.table import Row
@@ -227,11 +225,7 @@ def job_scale(api: Api, request: Request) -> Response:
 @route("/job/{id:job}")
 def job(api: Api, request: Request) -> Response:
     request.require("read-job")
-    job_ = api.get("jobs", *request.key, missing="job not found")
-    if job_.get("Payload"):  # it is compressed in the state
-        payload = base64.b64decode(job_["Payload"])
-        decompressed = decompress_payload(payload)
-        job_["Payload"] = base64.b64encode(payload if decompressed is None else decompressed).decode()
+    job_ = api.computed("jobs", *request.key, missing="job not found")
     return Response(job_, job_["ModifyIndex"])
 
 
@@ -282,7 +276,7 @@ def is_terminal(alloc: Object) -> bool:
 
 @route("/allocation/{id}")
 def allocation(api: Api, request: Request) -> Response:
-    alloc = api.get("allocs", request.path["id"], missing="alloc not found")
+    alloc = api.computed("allocs", request.path["id"], missing="alloc not found")
     if not request.acl.allow_namespace(alloc["Namespace"], "read-job"):
         raise ApiError(500, f'Unknown allocation "{alloc["ID"]}"')
     return Response(alloc, alloc["ModifyIndex"])
@@ -335,30 +329,10 @@ def _allocations_by(api: Api, request: Request, field: str) -> Response:
 
 @route("/evaluation/{id}")
 def evaluation(api: Api, request: Request) -> Response:
-    eval_ = api.get("evals", request.path["id"], missing="eval not found")
+    read = api.computed if request.flag("related") else api.get
+    eval_ = read("evals", request.path["id"], missing="eval not found")
     request.require("read-job", namespace=eval_["Namespace"])
-    if request.flag("related") and (related := _related_eval_stubs(api, eval_)):
-        eval_["RelatedEvals"] = related
     return Response(eval_, eval_["ModifyIndex"])
-
-
-_EVAL_STUB = zero_struct("EvaluationStub")
-
-
-def _related_eval_stubs(api: Api, start: Object) -> list[Object]:
-    """Return stubs of all evaluations that NextEval, PreviousEval and BlockedEval lead to, directly or indirectly."""
-    stubs: dict[str, Object] = {}
-    to_visit = [start]
-    while to_visit:
-        eval_ = to_visit.pop()
-        for link in ("NextEval", "PreviousEval", "BlockedEval"):
-            eval_id = eval_.get(link)
-            if not eval_id or eval_id == start["ID"] or eval_id in stubs:
-                continue
-            if linked := api.lookup("evals", eval_id, fields=_EVAL_STUB):
-                stubs[eval_id] = _EVAL_STUB | linked
-                to_visit.append(linked)
-    return list(stubs.values())
 
 
 @route("/deployments")

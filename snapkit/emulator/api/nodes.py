@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import cache, partial
+from functools import partial
 from operator import itemgetter
 
 from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, Stub, authorize, pick, route
@@ -28,14 +27,14 @@ _READ_FOR_STUB = (*NODE_STUB, "HTTPAddr", "DrainStrategy")
 @route("/nodes")
 def nodes(api: Api, request: Request) -> Response:
     try:
-        stub = _node_stub(request)
+        stub = _node_stub(api, request)
     except ApiError as error:
         raise ApiError(400, f"Failed to parse node list fields: {error.text}") from error
     authorize(request.acl.allow_node("read"))
     return paginate(api, request, Selection("nodes"), fields=_READ_FOR_STUB, stub=stub, reversible=False)
 
 
-def _node_stub(request: Request) -> Stub:
+def _node_stub(api: Api, request: Request) -> Stub:
     resources, os = request.flag("resources"), request.flag("os")
 
     def stub(node_: Object) -> Object:
@@ -45,9 +44,10 @@ def _node_stub(request: Request) -> Stub:
         result["Version"] = attributes.get("nomad.version", "")
         result["Drain"] = node_.get("DrainStrategy") is not None
         result["Attributes"] = {"os.name": attributes.get("os.name", "")} if os else None
-        if not resources:
+        if resources:
+            result["NodeResources"] = _whole_node(api, node_["ID"]).get("NodeResources")
+        else:
             result["NodeResources"] = result["ReservedResources"] = None
-        _convert_topology(result)
         return result
 
     return stub
@@ -66,7 +66,7 @@ def node_pool_nodes(api: Api, request: Request) -> Response:
     if not _has_pool(api, request):
         return Response([], 0)
     selection = Selection("nodes", {} if name == "all" else {"NodePool": name})
-    return paginate(api, request, selection, fields=_READ_FOR_STUB, stub=_node_stub(request), reversible=False)
+    return paginate(api, request, selection, fields=_READ_FOR_STUB, stub=_node_stub(api, request), reversible=False)
 
 
 def _has_pool(api: Api, request: Request) -> bool:
@@ -107,24 +107,18 @@ def node_allocations(api: Api, request: Request) -> Response:
 @route("/node/{id}")
 def node(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_node("read"))
-    node_ = api.get("nodes", request.path["id"], missing="node not found")
+    node_ = _whole_node(api, request.path["id"])
     node_["SecretID"] = ""  # Nomad never returns it
-    node_["Drain"] = node_.get("DrainStrategy") is not None
     # With the node's own address, the nomad command and the web UI would send their token to a real node.
     node_ |= {"HTTPAddr": api.server.http, "TLSEnabled": api.server.tls}
-    _convert_topology(node_)
     return Response(node_, node_["ModifyIndex"])
 
 
-def _convert_topology(node_: Object) -> None:
-    """Convert the topology of a node from the state's format to the API's, in place."""
+def _whole_node(api: Api, node_id: str) -> Object:
+    node_ = api.computed("nodes", node_id, missing="node not found")
     topology = ((node_.get("NodeResources") or {}).get("Processors") or {}).get("Topology") or {}
     topology.pop("BusAssociativity", None)  # the API omits it
-    if isinstance(topology.get("Nodes"), str):
-        topology["Nodes"] = list(base64.b64decode(topology["Nodes"]))  # the state has bytes, the API numbers
-    if topology.get("Distances"):
-        rows = topology["Distances"]
-        topology["Distances"] = [list(base64.b64decode(row)) if isinstance(row, str) else row for row in rows]
+    return node_
 
 
 # -- volumes and plugins
@@ -158,12 +152,11 @@ def volumes(api: Api, request: Request) -> Response:
     if node_id := request.query.get("node_id"):
         is_allowed = selection.predicate
         selection = replace(selection, predicate=lambda row: is_allowed(row) and _is_claimed_by(api, row, node_id))
-    find_plugin = cache(partial(api.lookup, "csi_plugins"))
 
     def stub(volume: Object) -> Object:
         readers, writers = len(volume.get("ReadAllocs") or ()), len(volume.get("WriteAllocs") or ())
-        result = pick(_with_health(volume, find_plugin(volume["PluginID"])), CSI_VOLUME_STUB)
-        return result | {"CurrentReaders": readers, "CurrentWriters": writers}
+        current = api.computed("csi_volumes", volume["Namespace"], volume["ID"], missing="volume not found")
+        return pick(current, CSI_VOLUME_STUB) | {"CurrentReaders": readers, "CurrentWriters": writers}
 
     return paginate(api, request, selection, stub=stub, reversible=False)
 
@@ -176,17 +169,6 @@ def _is_claimed_by(api: Api, row: Row, node_id: str) -> bool:
 def _volume_claims(volume: Object) -> Iterator[Object]:
     for name in ("ReadClaims", "WriteClaims"):
         yield from (volume.get(name) or {}).values()
-
-
-def _with_health(volume: Object, plugin_: Object | None) -> Object:
-    """Return a volume with the current health of its plugin. Nomad adds it for each request."""
-    if plugin_ is None:
-        return volume | {"ControllersHealthy": 0, "NodesHealthy": 0, "Schedulable": False}
-    has_controller = plugin_["ControllersHealthy"] > 0 or not plugin_["ControllerRequired"]
-    counts = ("ControllersHealthy", "NodesHealthy", "ControllersExpected", "NodesExpected")
-    from_plugin = pick(plugin_, ("Provider", "ControllerRequired", *counts))
-    from_plugin["Schedulable"] = has_controller and plugin_["NodesHealthy"] > 0
-    return volume | from_plugin | {"ProviderVersion": plugin_["Version"]}
 
 
 def _host_volumes(api: Api, request: Request) -> Response:
@@ -215,20 +197,19 @@ def volume_claims(api: Api, request: Request) -> Response:
 @route("/volume/host/{id}")
 def host_volume(api: Api, request: Request) -> Response:
     request.require("host-volume-read")
-    volume = api.get("host_volumes", *request.key, missing="volume not found")
-    volume["Allocations"] = []
+    volume = api.computed("host_volumes", *request.key, missing="volume not found")
     return Response(volume, volume["ModifyIndex"])
 
 
 @route("/volume/csi/{id}")
 def csi_volume(api: Api, request: Request) -> Response:
     request.require("csi-read-volume")
-    volume = api.get("csi_volumes", *request.key, missing="volume not found")
+    volume = api.computed("csi_volumes", *request.key, missing="volume not found")
     claimed_by = {claim["AllocationID"] for claim in _volume_claims(volume)}
     stub = alloc_stub(request)
     rows = sorted((row for alloc_id in claimed_by for row in api.rows("allocs", ID=alloc_id)), key=itemgetter(POSITION))
     allocs = [stub(alloc) for alloc in api.table("allocs").decode(rows, alloc_fields(request))]
-    volume = _with_health(volume, api.lookup("csi_plugins", volume["PluginID"])) | {"Allocations": allocs}
+    volume["Allocations"] = allocs
     if volume.get("Secrets"):
         volume["Secrets"] = None  # Nomad never returns them
     return Response(volume, api.index("csi_volumes"))
@@ -248,5 +229,5 @@ def plugins(api: Api, request: Request) -> Response:
 @route("/plugin/csi/{id}")
 def plugin(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_plugin("read"))
-    plugin_ = api.get("csi_plugins", request.path["id"], missing=ApiError(404, "plugin not found", 0))
+    plugin_ = api.computed("csi_plugins", request.path["id"], missing=ApiError(404, "plugin not found", 0))
     return Response(plugin_, plugin_["ModifyIndex"])

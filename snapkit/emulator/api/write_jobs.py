@@ -19,6 +19,7 @@ from snapkit.emulator.api.core import Api, ApiError, Object, Request, Response, 
 from snapkit.emulator.api.jobs import is_parameterized, is_periodic_or_parameterized, is_terminal
 from snapkit.emulator.go import multierror
 from snapkit.emulator.job_diff import diff_jobs
+from snapkit.snapshot.masked_jobs import REFUSED_FIELD
 
 TRACKED_VERSIONS = 6  # Nomad's job_tracked_versions
 _NOTHING_SCHEDULED = "snapkit simulates this cluster from a snapshot, so no task will run"
@@ -142,6 +143,8 @@ def _parse_job(api: Api, request: Request, *, for_plan: bool = False) -> Object:
     submitted = next((value for name, value in request.body.items() if name.lower() == "job"), None)
     if not isinstance(submitted, dict):
         raise ApiError(400, "Job must be specified")
+    if isinstance(submitted.get(REFUSED_FIELD), str):  # a job with masks
+        raise ApiError(400, f"json: cannot unmarshal string into Go struct field Job.Job.{REFUSED_FIELD}")
     submitted = jobspec.with_names(submitted, jobspec.JOB)
     if for_plan and not submitted.get("ID"):
         raise ApiError(400, "Job must have a valid ID")

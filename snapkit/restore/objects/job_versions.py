@@ -58,7 +58,7 @@ def _first_not_stopped(
 ) -> dict[str, Any] | None:
     for key in keys:
         try:
-            version: dict[str, Any] = snapshot.get("job_versions", *key, reveal=True)
+            version: dict[str, Any] = snapshot._stored("job_versions", *key)
         except RecordError:  # a damaged version must not keep the job itself from being recovered
             return None
         is_same_job = version.get("CreateIndex") == job.get("CreateIndex")  # a Raft log also has purged namesakes
@@ -70,7 +70,7 @@ def _first_not_stopped(
 def _submission_values(snapshot: Snapshot, key: tuple[Any, ...]) -> list[Any] | None:
     if key not in snapshot.records("job_submissions"):
         return None
-    submission = snapshot.get("job_submissions", *key, reveal=True)
+    submission = snapshot._stored("job_submissions", *key)
     return [submission.get(name) or None for name in _SUBMITTED]
 
 

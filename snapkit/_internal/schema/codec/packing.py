@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import codecs
+import math
 from functools import lru_cache
 from typing import Any, TypeAlias
 
@@ -70,13 +71,13 @@ def key_name(key: Any) -> str:
     return str(key)
 
 
-def decompress_payload(payload: bytes) -> bytes | None:
+def decompress_payload(payload: bytes, limit: float = math.inf) -> bytes | None:
     """Decompress the Payload of a dispatched job. Return None for invalid Snappy data or a decompression bomb.
 
-    Source: nomad/job_endpoint.go, Dispatch.
+    A result of more than `limit` bytes counts as a bomb too. Source: nomad/job_endpoint.go, Dispatch.
     """
     try:
-        if cramjam.snappy.decompress_raw_len(payload) > SNAPPY_RATIO * len(payload):
+        if cramjam.snappy.decompress_raw_len(payload) > min(SNAPPY_RATIO * len(payload), limit):
             return None
         return bytes(cramjam.snappy.decompress_raw(payload))
     except cramjam.DecompressionError:
