@@ -14,8 +14,8 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from snapkit._internal.display.guarded import Masked
 from snapkit._internal.display.html import escaped, plain_line, table
+from snapkit._internal.display.masked import Masked
 from snapkit._internal.display.spreadsheets import sanitize_cell
 from snapkit._internal.shortening import shorten
 from snapkit.errors import SnapshotError

@@ -3,7 +3,7 @@
 pandas searches and sorts the values, which is fast with 100,000 rows. Only lists, maps and other Python objects are
 searched one by one.
 
-A masked cell has its real value in memory. Only its mask becomes text. It sorts as its real value, and equals it,
+A masked cell has its real value in memory. Only its mask becomes text. It sorts and compares as its real value,
 as in pandas. The digits of a mask differ in each Python process, so no order and no search for a word depends on them.
 """
 
@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from functools import cached_property
 from itertools import islice
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -23,8 +23,8 @@ import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_iso, format_iso_exact
-from snapkit._internal.display.guarded import Masked, as_masks, items_of
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.masked import Masked, as_masks, items_of, real_text
 from snapkit._internal.display.text import size_text
 from snapkit._internal.schema.codec import go_duration, parse_time
 from snapkit._internal.schema.credentials import MASKED
@@ -33,7 +33,7 @@ from snapkit._internal.time_units import DAY, MICROSECOND, SECOND
 from snapkit.analysis.health.health_tables import TONES, Tone
 from snapkit.errors import SnapshotError, suggest
 from snapkit.snapshot.condition_notes import notes_on, warn
-from snapkit.snapshot.condition_operators import MaskedText, quantity_of
+from snapkit.snapshot.condition_operators import quantity_of
 from snapkit.snapshot.conditions import FIELD, Condition, all_of, comparison_of, parse_condition
 from snapkit.snapshot.negation_notes import notes_on_negations
 
@@ -120,9 +120,9 @@ class Column:
         """Return the top eight values that contain a string, ignoring case. Times, masks and lists have none."""
         # pandas 2 stores a user's text as objects.
         is_text = self.series.dtype == object and pd.api.types.infer_dtype(self.series) == "string"
-        if self.kind in ("time", "object") and not is_text:
+        if self.kind in ("time", "object") and not is_text and not self.is_masked_text:
             return []
-        texts = map(text_of, self.series.dropna().value_counts().index)
+        texts = (text_of(value) for value in self.series.value_counts().index if not isinstance(value, Masked))
         return list(islice((text for text in texts if substring.casefold() in text.casefold()), 8))
 
     # -- filter
@@ -145,7 +145,7 @@ class Column:
         if self.kind != "object":
             return self.series
         values = [[text_of(value), *value] if isinstance(value, tuple) else value for value in self.series]
-        return pd.Series(list(map(_comparable, values)) if self.is_masked else values, dtype=object)
+        return pd.Series(values, dtype=object)
 
     @cached_property
     def _strings(self) -> Any:
@@ -171,24 +171,12 @@ class Column:
         return word
 
 
-class _ComparableMask(MaskedText):
-    """The mask of a cell. A condition can test whether it stands for a value."""
-
-    __slots__ = ()
-
-    def __new__(cls, cell: Masked) -> Self:
-        self = str.__new__(cls, str(cell))
-        self.shown = lambda value: [str(cell)] if cell == value else []
-        return self
-
-
-def _comparable(cell: Any) -> Any:
-    """Return a cell in which each masked value is a `_ComparableMask`."""
+def _with_real_values(cell: Any) -> Any:
     if isinstance(cell, list):
-        return list(map(_comparable, cell))
+        return list(map(_with_real_values, cell))
     if isinstance(cell, dict):
-        return {key: _comparable(item) for key, item in cell.items()}
-    return _ComparableMask(cell) if isinstance(cell, Masked) else cell
+        return {key: _with_real_values(item) for key, item in cell.items()}
+    return real_text(cell)
 
 
 # -- filters
@@ -319,9 +307,15 @@ def _negation_notes(condition: Condition, columns: Sequence[Column], shown: Mask
 
 
 def _frame_for(condition: Condition, columns: Sequence[Column]) -> pd.DataFrame:
-    """Return the columns that a condition reads."""
+    """Return the columns that a condition reads. A masked one has its real values, unless a mask is looked for."""
     names = {*condition.fields, *(comparison.path for comparison in condition.comparisons)}
-    return pd.DataFrame({column.name: column.compared for column in columns if column.name in names})
+    compared = {column.name: column.compared for column in columns if column.name in names}
+    for column in columns:
+        if column.name in names and column.is_masked:
+            own = [each for each in condition.comparisons if column.name in (each.path, each.top_field)]
+            if not any("masked:" in str(each.value) for each in own):
+                compared[column.name] = pd.Series(map(_with_real_values, column.compared), dtype=object)
+    return pd.DataFrame(compared)
 
 
 def is_condition(filter: str) -> bool:

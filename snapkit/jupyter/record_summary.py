@@ -10,6 +10,7 @@ from typing import Any, TypeAlias
 import pandas as pd
 
 from snapkit._internal.display.dates import TIME_WITHOUT_YEAR
+from snapkit._internal.display.frame_export import with_text_masks
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.health.health_tables import TONES
@@ -67,13 +68,14 @@ class Summaries:
 
     def _rows(self, table: str, **values: str) -> pd.DataFrame:
         if table not in self._tables:
-            self._tables[table] = self._snapshot.table(table, reveal=self._reveal)
+            self._tables[table] = with_text_masks(self._snapshot.table(table, reveal=self._reveal))
         return _filter_rows(self._tables[table], **values)
 
     def _stored(self, table: str) -> pd.DataFrame:
         """Return the columns of a stored table that summaries need, with its key as columns."""
         if table not in self._tables:
-            self._tables[table] = self._snapshot.table(table, _STORED[table], reveal=self._reveal).reset_index()
+            frame = self._snapshot.table(table, _STORED[table], reveal=self._reveal)
+            self._tables[table] = with_text_masks(frame).reset_index()
         return self._tables[table]
 
     def _get(self, table: str, *key: str) -> dict[str, Any]:

@@ -17,6 +17,7 @@ import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_iso, format_iso_exact
+from snapkit._internal.display.frame_export import with_text_masks
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import size_text
 from snapkit._internal.display.theme import tone_of
@@ -165,7 +166,7 @@ class RecordReader:
         if record.table not in self._names:
             with suppress(SnapshotError):
                 frame = self._snapshot.table(record.table, kind.description)[list(kind.description)]
-                texts = frame.astype(STR).fillna("").agg(" ".join, axis=1)
+                texts = with_text_masks(frame).astype(STR).fillna("").agg(" ".join, axis=1)
                 self._names[record.table] = dict(zip(map(key_parts, frame.index), texts, strict=True))
         return record._replace(name=shorten(self._names.get(record.table, {}).get(record.key, "").strip(), 60))
 

@@ -34,6 +34,8 @@ def snap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[snapkit.Snapshot]
         records.append(forge.record(12, {"AccessorID": name, "Name": name, "SecretID": secret, "Policies": policies}))
         meta = {"rack": RACKS[number % 3], "zone" * (number % 2 + 1): secret}
         records.append(forge.record(0, {"ID": name, "Name": name, "SecretID": secret, "Meta": meta}))
+    groups = [{"Name": "g", "Tasks": [{"Name": "t", "Env": {"KEY": SECRETS[0]}}]}]
+    records.append(forge.record(1, {"Namespace": "default", "ID": "web", "TaskGroups": groups}))
     path = tmp_path_factory.mktemp("masked") / "a.snap"
     path.write_bytes(forge.archive(forge.state(*records)))
     with snapkit.open(path) as snapshot:
@@ -63,8 +65,8 @@ CASES = [
     ("acl_tokens", "SecretID=other", "", ""),
     ("acl_tokens", "SecretID!=null 3", "", ""),  # most masks have this digit
     ("acl_tokens", "SecretID=MASK", "", "t"),
-    ("acl_tokens", "SecretID~^5ec", "", None),
-    ("acl_tokens", "SecretID > '5' or Name = 's'", "", None),
+    ("acl_tokens", "SecretID~^5ec2e7[0-3]", "", "svy"),
+    ("acl_tokens", "SecretID > '5ec2e76' or Name = 's'", "", "stwz"),
     ("acl_tokens", "Policies=shop", "", "sty"),
     ("acl_tokens", "Policies!=shop", "Policies", "xwuvz"),
     ("acl_tokens", "'ops' in Policies", "Policies", "wt"),
@@ -72,7 +74,8 @@ CASES = [
     ("acl_tokens", "Policies=null", "", "vz"),
     ("nodes", "Meta!=null Meta.rack=rack-east", "", "twz"),
     ("nodes", "Meta!=null", "Meta", "suwytvxz"),
-    ("nodes", "Meta!=null Meta.rack~east", "", None),
+    ("nodes", "Meta!=null Meta.rack~east", "", "twz"),
+    ("jobs", "TaskGroups!=null TaskGroups.Tasks.Env.KEY=1", "", None),  # deep in a cell, a mask is only text
 ]
 
 
@@ -97,14 +100,14 @@ def test_copied_code_gives_the_rows_of_the_grid_or_the_same_error(snap: snapkit.
 
 
 @pytest.mark.essential
-def test_the_filter_of_a_masked_path_compares_whole_values(opened: Any) -> None:
+def test_the_filter_of_a_masked_path_compares_its_real_values(opened: Any) -> None:
     nodes = opened("larger/larger").table("nodes", ["Meta.rack"])
     browser = snapkit.browse(nodes)
     browser.filter("Meta.rack=west-3")
     assert len(browser.shown) == 2
     assert browser.shown.index.equals(nodes.index[nodes["Meta.rack"] == "west-3"])
     browser.filter("Meta.rack~west")
-    assert "reveal=True" in browser.grid.error
+    assert browser.shown.index.equals(nodes.index[nodes["Meta.rack"].str.contains("west", na=False)])
 
 
 def frames_of(snap: snapkit.Snapshot, reveal: bool) -> Iterator[pd.DataFrame]:
@@ -114,6 +117,7 @@ def frames_of(snap: snapkit.Snapshot, reveal: bool) -> Iterator[pd.DataFrame]:
     yield nodes.groupby("Meta.rack")["SecretID"].agg(list).to_frame()
     yield nodes.pivot_table(index="SecretID", columns="Meta.rack", values="Name", aggfunc="count")
     yield nodes.astype(object)
+    yield nodes.drop(columns="Meta").astype(str)
 
 
 @pytest.mark.essential
