@@ -1,4 +1,4 @@
-"""The base class of all browsers, and shared helpers that find sibling snapshots and write new files.
+"""The base class of all browsers, and shared helpers that open snapshots and write new files.
 
 A browser is a widget while there is a kernel. Without one, as in an export, the notebook shows static HTML.
 """
@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
@@ -17,12 +17,9 @@ from urllib.parse import quote
 import pandas as pd
 
 from snapkit._internal.display.html import GREEN, RED, escaped
-from snapkit._internal.files import path_exists, path_is_file, relative_path
+from snapkit._internal.files import path_is_file, relative_path
 from snapkit._internal.schema.types import table_type
-from snapkit.analysis.actions.discarded_backups import discarded
-from snapkit.archive import open_decrypted, read_meta
 from snapkit.archive.archive_notes import note_on_copies
-from snapkit.archive.discovery.find_backups import backups_in
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.investigate.case import Case, Mark
@@ -143,7 +140,7 @@ class Browser:
         with errors_in(message):
             shown = create()
             if isinstance(shown, Browser):
-                shown.use_case(self.case, is_open=self.has_case)
+                shown.use_case(self.case, is_open=self.has_case or shown.has_case)
                 shown = shown.widget
             self.object.children = [shown]
             self._answered = create
@@ -276,40 +273,6 @@ def snapshot_of(x: Snapshot | Client | str | os.PathLike[str]) -> Snapshot:
     if isinstance(x, Client):
         return x.snapshot()
     return enter_snapshot(ExitStack(), x, notes_copy=False)  # It stays open for the widget, which shows that note.
-
-
-# -- sibling snapshots
-
-
-def raft_index(file: str | Path) -> int:
-    """Return the Raft index in a snapshot's meta.json, or 0 if it can't be read."""
-    with suppress(OSError, SnapshotError, TypeError, ValueError), open_decrypted(file) as stream:
-        return int(read_meta(stream).get("Index") or 0)
-    return 0
-
-
-def oldest_first(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
-    """Sort snapshots by their Raft indexes, or by their times if a restore onto new servers has reused indexes."""
-    ordered = sorted(snapshots, key=lambda snapshot: snapshot.meta.index or 0)
-    if discarded(ordered):
-        ordered.sort(key=lambda snapshot: snapshot.meta.taken.timestamp() if snapshot.meta.taken else 0)
-    return ordered
-
-
-def neighbours(*snapshots: Snapshot) -> dict[Path, int]:
-    """Return the other files in the directories of some snapshots, with their Raft indexes."""
-    files = [Path(snapshot.meta.source) for snapshot in snapshots]
-    folders = sorted({file.parent for file in files if path_exists(file)})  # the source can also be a URL
-    return {path: raft_index(path) for folder in folders for path in backups_in(folder) if path not in files}
-
-
-def open_neighbour(path: Path, snapshot: Snapshot) -> Snapshot | None:
-    """Open another snapshot of the same cluster. Return None if it is damaged, or from another cluster."""
-    with suppress(SnapshotError):
-        other = open_snapshot(path)
-        if other.meta.cluster_id == snapshot.meta.cluster_id:
-            return other
-    return None
 
 
 def has_object(snapshot: Snapshot, table: str, key: tuple[Any, ...]) -> bool:

@@ -3,36 +3,34 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from functools import cached_property, partial
+from pathlib import Path
 from typing import Any
 
 import pandas as pd
 
-from snapkit._internal.display.html import COLOURS, escaped, label, plain_line, time_element
+from snapkit._internal.display.html import AMBER, COLOURS, escaped, label, plain_line, time_element
 from snapkit._internal.display.text import counted
+from snapkit._internal.files import path_is_file
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.access.who import who_could_write
 from snapkit.analysis.actions import ACL_TABLES, Action
+from snapkit.analysis.actions.discarded_backups import discarded
+from snapkit.analysis.actions.series import Series, in_order_of_time
 from snapkit.analysis.log import LogSource, enter_log
+from snapkit.archive.discovery.listing import Dated, list_backups, oldest_first
 from snapkit.client.client import Client
 from snapkit.diff.compare import compare
 from snapkit.diff.history import ActionTable, actions_between
 from snapkit.diff.result import Changes
 from snapkit.errors import SnapshotError
 from snapkit.investigate.case import Examined, Mark
+from snapkit.investigate.nearby_backups import NearbyBackups, enter_nearby_backups
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.result import Triage
-from snapkit.jupyter.base_browser import (
-    Browser,
-    has_object,
-    is_recoverable,
-    neighbours,
-    oldest_first,
-    open_neighbour,
-    snapshot_of,
-)
+from snapkit.jupyter.base_browser import Browser, has_object, is_recoverable, snapshot_of
 from snapkit.jupyter.change_rows import SIGNS, ActionRows, ChangeRows, LeadRows, ObjectRows
 from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.recover_button import StoredObject, recovered_files, recovery_form, version_before
@@ -42,6 +40,7 @@ from snapkit.snapshot import Meta, Snapshot, open_snapshot
 
 MAX_FINDINGS = 12  # findings above the table
 NO_VERSION = "Recover is not available, because the compared snapshots lack the version right before this change."
+LEFT_OUT = "This finding is from left-out backups. To follow it, choose What happened for them and the earlier ones."
 BACKWARDS = "Recover takes the version in the second snapshot, which is on the right of each arrow."
 
 
@@ -57,6 +56,7 @@ class Comparison:
     opened: Sequence[Snapshot] = ()
     compared: Sequence[Snapshot] = ()  # the two sides of `changes`
     live: Snapshot | None = None  # the state of the cluster, if one side is a client
+    backups: NearbyBackups | None = None  # what "What happened" has opened and skipped
 
     @cached_property
     def sides(self) -> Sequence[Snapshot]:
@@ -65,11 +65,13 @@ class Comparison:
     @cached_property
     def snapshots(self) -> list[Snapshot]:
         """The snapshots, the earliest first."""
-        return oldest_first(self.opened or self.sides)
+        if self.actions is None:
+            return in_order_of_time(self.opened or self.sides)
+        return list(Series(self.opened))
 
     @cached_property
     def findings(self) -> Triage:
-        return triage(*self.snapshots)
+        return triage(self.backups.series if self.backups else Series(self.snapshots))
 
     @property
     def is_backwards(self) -> bool:
@@ -77,11 +79,7 @@ class Comparison:
         a, b = self.changes.a, self.changes.b
         if self.live is not None:
             return self.live is self.sides[0]
-        if self.actions is not None or a.cluster_id != b.cluster_id:
-            return False
-        if a.taken is None or b.taken is None or a.taken == b.taken:
-            return (b.index or 0) < (a.index or 0)
-        return b.taken < a.taken
+        return self.actions is None and a.cluster_id == b.cluster_id and oldest_first([a, b], _dated)[0] is not a
 
     def around(self, action: Action | None) -> tuple[Snapshot, Snapshot]:
         """Return the snapshots before and after an action. For None, return the two sides, the earlier one first."""
@@ -152,11 +150,11 @@ class ChangesBrowser(Browser):
 
     def _show(self, comparison: Comparison) -> None:
         """Show a comparison, in the view that the user has chosen, or else with the user actions."""
-        self._comparison = comparison
+        self.comparison = comparison
         self._objects = _changed_objects_frame(comparison.changes)
         routine = int(self._objects["Routine"].sum())
         views = [(f"all changed objects ({len(self._objects) - routine:,})", "objects")]
-        if comparison.actions is not None and len(comparison.actions.frame):
+        if comparison.actions is not None and (len(comparison.actions.frame) or comparison.backups):
             actions_label = f"user actions ({len(comparison.actions.frame):,})"
             views = [(actions_label, "actions"), ("triage findings", "first"), *views]
         keeps_view = len(self.view.options) > 1 and len(views) > 1
@@ -168,14 +166,7 @@ class ChangesBrowser(Browser):
 
     @property
     def changes(self) -> Changes:
-        return self._comparison.changes
-
-    def show_what_happened(self) -> None:
-        """Show the triage findings if one is an error or a warning. Notes alone say less than the user actions."""
-        if "first" not in dict(self.view.options).values():  # there are no user actions
-            return
-        is_suspicious = any(finding.severity != "note" for finding in self._comparison.findings.finding_list)
-        self.view.value = "first" if is_suspicious else "actions"
+        return self.comparison.changes
 
     def _update_dropdowns(self) -> None:
         """Fill the dropdowns with the tables and kinds of changes, and the number of objects for each."""
@@ -205,12 +196,12 @@ class ChangesBrowser(Browser):
         for control in (self.table, self.change, self.noise):
             set_visible(control, self.view.value == "objects")
         self._rows = self._view_rows()
-        self._header.value = _header_html(self._comparison, shows_findings=isinstance(self._rows, LeadRows))
+        self._header.value = _header_html(self.comparison, shows_findings=isinstance(self._rows, LeadRows))
         self.grid.show(self._rows.frame, filter=self.grid.filter)
         self.tell("", leads_on=False)
 
     def _view_rows(self) -> ChangeRows:
-        comparison = self._comparison
+        comparison = self.comparison
         if comparison.actions is not None and self.view.value == "first":
             return LeadRows(comparison.findings)
         if comparison.actions is not None and self.view.value == "actions":
@@ -225,19 +216,22 @@ class ChangesBrowser(Browser):
 
     def _open(self, position: int) -> None:
         """Show the details of a row, and enable the buttons that can show more about its object."""
+        if self._rows.is_left_out(position):
+            self.tell(f'<p role="note"><small>{LEFT_OUT}</small></p>{self._rows.detail(position)}', leads_on=False)
+            return
         table, key = self._rows.objects[position]
         action = self._rows.action(position)
         if action is None:  # This needs no snapshot, so `browse(compare(a, b))` opens them only for a button.
-            only_later = "removed" if self._comparison.is_backwards else "added"
+            only_later = "removed" if self.comparison.is_backwards else "added"
             can_show = True
             has_version = self.changes._item(table, key).change != only_later
         else:
-            can_show = any(has_object(snapshot, table, key) for snapshot in self._comparison.around(action))
-            has_version = self._comparison.version_before(action) is not None
+            can_show = any(has_object(snapshot, table, key) for snapshot in self.comparison.around(action))
+            has_version = self.comparison.version_before(action) is not None
         note = ""
         if is_recoverable(table, key) and not has_version:
             note = NO_VERSION
-        elif is_recoverable(table, key) and action is None and self._comparison.is_backwards:
+        elif is_recoverable(table, key) and action is None and self.comparison.is_backwards:
             note = BACKWARDS
         self.tell((note and f'<p role="note"><small>{note}</small></p>') + self._rows.detail(position))
         self._show_button.disabled = not can_show
@@ -255,7 +249,7 @@ class ChangesBrowser(Browser):
     def location(self) -> tuple[Snapshot | str, str]:
         name, key = self._selected_object()
         action = self._selected_action()
-        before, after = self._comparison.around(action)
+        before, after = self.comparison.around(action)
         # After a deletion, the later snapshot can have another object of that name.
         is_deletion = action is not None and action.before is not None and action.after is None
         for snapshot in (before, after) if is_deletion else (after, before):
@@ -267,9 +261,11 @@ class ChangesBrowser(Browser):
         if self.grid.selected is None:
             return None
         sides = [self.changes.a, self.changes.b]
-        if (action := self._selected_action()) is not None:
-            before, after = self._comparison.around(action)
-            stored = self._comparison.version_before(action)
+        if self.comparison.backups and self._rows.is_left_out(self.grid.selected):
+            sides = [snapshot.meta for snapshot in self.comparison.backups.series.left_out]
+        elif (action := self._selected_action()) is not None:
+            before, after = self.comparison.around(action)
+            stored = self.comparison.version_before(action)
             if stored is not None and stored.snapshot is not after:
                 before = stored.snapshot
             sides = [before.meta, after.meta]
@@ -280,10 +276,10 @@ class ChangesBrowser(Browser):
 
     def _web_ui(self) -> Any:
         """Return Nomad's web UI, which switches between the snapshots."""
-        return self._serve(*self._comparison.snapshots)
+        return self._serve(*self.comparison.snapshots)
 
     def _timeline_browser(self) -> TimelineBrowser:
-        browser = self.browse(self._comparison.snapshots)
+        browser = self.browse(self.comparison.snapshots)
         assert isinstance(browser, TimelineBrowser)
         return browser
 
@@ -297,7 +293,7 @@ class ChangesBrowser(Browser):
         """Return a table of everybody who could have made the selected change."""
         name, key = self._selected_object()
         action = self._selected_action()
-        before, after = self._comparison.around(action)
+        before, after = self.comparison.around(action)
         actors = who_could_write(after, name, key, since=before, action=action)
         changed = escaped("/".join([name, *map(str, key)]))
         period = " and ".join(map(_snapshot_time_html, (before, after)))
@@ -310,12 +306,12 @@ class ChangesBrowser(Browser):
         action = self._selected_action()
         stored: StoredObject | None
         if action is None:
-            earlier, _ = self._comparison.around(None)
+            earlier, _ = self.comparison.around(None)
             stored = StoredObject(earlier, *self._selected_object())
         else:
-            stored = self._comparison.version_before(action)
+            stored = self.comparison.version_before(action)
         assert stored is not None
-        live = self._comparison.live
+        live = self.comparison.live
         if self._client is None or live is None:
             return recovered_files(stored)
         return recovery_form(stored, self._client, live.meta.cluster_id or "", self.again)
@@ -336,6 +332,23 @@ def browser_of_changes(sides: Sequence[Any], log: LogSource | None = None, revea
     return ChangesBrowser(_compare(sides, log, reveal), client=client, compare=partial(_compare, sides, log, reveal))
 
 
+def what_happened(chosen: Sequence[str | Snapshot], reveal: bool = False) -> ChangesBrowser:
+    """Return the browser for the backups around some files, or in a directory.
+
+    It shows the triage findings if one is an error or a warning. Notes alone say less than the user actions.
+    """
+    backups = enter_nearby_backups(ExitStack(), chosen)  # They stay open for the widget.
+    series = backups.series
+    compared = [series[0], series[-1]]
+    changes, actions = compare(*compared, reveal=reveal), actions_between(series, None, reveal)
+    comparison = Comparison(changes, actions, series, compared, backups=backups)
+    browser = ChangesBrowser(comparison)
+    browser.has_case = True
+    if any(finding.severity != "note" for finding in comparison.findings.finding_list):
+        browser.view.value = "first"
+    return browser
+
+
 def _compare(sides: Sequence[Any], log: LogSource | None, reveal: bool) -> Comparison:
     """Compare the first and the last of these snapshots. A client stands for its cluster's current state."""
     snapshots = list(map(snapshot_of, sides))
@@ -347,9 +360,15 @@ def _compare(sides: Sequence[Any], log: LogSource | None, reveal: bool) -> Compa
     # The key of a deleted object is known only from a snapshot that has it. Add such files until each one has a key, or
     # no file is left: those that are open are not found again.
     while actions is not None and (other := _find_snapshot_with_deleted(snapshots, actions)):
-        snapshots = oldest_first([*snapshots, other])
+        snapshots = list(Series([*snapshots, other]))
         actions = actions_between(snapshots, log, reveal)
     return Comparison(changes, actions, snapshots, compared, live)
+
+
+def _dated(meta: Meta) -> Dated:
+    """Return what orders one side of a result of `compare()`, without opening it."""
+    servers = {"Servers": meta.servers}
+    return Dated("", {"ID": meta.id, "Index": meta.index, "Term": meta.term, "Configuration": servers})
 
 
 def _reopen(side: Meta) -> Snapshot:
@@ -371,15 +390,19 @@ def _find_snapshot_with_deleted(snapshots: Sequence[Snapshot], actions: ActionTa
     unnamed = actions.frame[(actions.frame["Action"] == "deleted") & (actions.frame["Key"].map(len) == 0)]
     if unnamed.empty:
         return None
-    others = neighbours(*snapshots)
+    folders = {str(Path(each.meta.source).parent) for each in snapshots if path_is_file(each.meta.source)}
+    others = []
+    with suppress(SnapshotError):
+        others = list_backups(sorted(folders), recursive=False).backups
     indexes = [snapshot.meta.index or 0 for snapshot in snapshots]
     for deleted in unnamed["Index"]:
         # The object is in none of these snapshots, so it was created after the last one before its deletion.
         since = max((index for index in indexes if index < deleted), default=deleted)
-        between = [path for path in others if since < others[path] < deleted]
-        for path in sorted(between, key=others.__getitem__, reverse=True):
-            if other := open_neighbour(path, snapshots[0]):
-                return other
+        for backup in reversed([each for each in others if since < (each.index or 0) < deleted]):
+            with suppress(SnapshotError):
+                other = open_snapshot(backup.source)
+                if other.meta.cluster_id == snapshots[0].meta.cluster_id and not discarded([*snapshots, other]):
+                    return other
     return None
 
 
@@ -403,17 +426,23 @@ def _header_html(comparison: Comparison, shows_findings: bool) -> str:
     counts = [changes.headline]
     if actions is not None:
         counts = [f"{counted(len(actions.frame), 'user action')}.", f"Objects: {changes.headline}"]
-    if shows_findings:
+    if shows_findings or (comparison.backups and comparison.findings.unread):
         counts.insert(0, comparison.findings.verdict)
     lead, *others = map(escaped, counts)
     sides = " \N{RIGHTWARDS ARROW} ".join(
         escaped(side.source) + (f", {time_element(side.created)}" if side.created is not None else "")
         for side in (changes.a, changes.b)
     )
+    notes = ""
+    if comparison.backups:
+        sides += f". {counted(len(comparison.snapshots), 'backup')} examined."
+        notes = "".join(
+            f'<p role="note" style="color:{AMBER}">{escaped(each)}</p>' for each in comparison.backups.notes
+        )
     findings = "".join(
         f"<p>{label(f.severity, COLOURS[f.severity])} {escaped(shorten(f.located))}</p>"
         for f in changes.finding_list[:MAX_FINDINGS]
     )
     more = omitted_rows_note(len(changes.finding_list), MAX_FINDINGS, ". changes.findings lists all of them.")
     heading = f'<b class="snapkit-lead">{lead}</b> {" ".join(others)}'
-    return f'<p>{heading}<br><span class="snapkit-facts">{sides}</span></p>{findings}{more}'
+    return f'<p>{heading}<br><span class="snapkit-facts">{sides}</span></p>{notes}{findings}{more}'

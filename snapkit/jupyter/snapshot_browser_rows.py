@@ -15,16 +15,18 @@ from typing import NamedTuple
 import pandas as pd
 
 from snapkit._internal.display.frames import KEY_TEXT, typed_frame
+from snapkit._internal.display.html import escaped
 from snapkit._internal.display.text import counted
+from snapkit._internal.files import path_is_file
 from snapkit._internal.schema.types import fields, table_type
 from snapkit.analysis.access.who import permissions
-from snapkit.analysis.actions.discarded_backups import discarded
+from snapkit.analysis.actions.series import Series
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.health_tables import add_health, placements, worst_first
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.investigate.case import opening_code
+from snapkit.investigate.nearby_backups import enter_nearby_backups
 from snapkit.investigate.why import why
-from snapkit.jupyter.base_browser import neighbours, open_neighbour
 from snapkit.jupyter.grid_code import selection_code, sorting_code
 from snapkit.jupyter.grid_columns import Column, Positions
 from snapkit.jupyter.record_tree import Record
@@ -55,7 +57,6 @@ HEALTH_CODE = {
 }
 FIRST = ("Name", "Status", "ClientStatus")  # the first columns, which are in view even beside an open record
 MAX_NODES = 50  # columns of `Jobs by node`
-MAX_TRIAGED = 30  # other snapshots in "What happened" and "Why?"
 MAX_CACHED = 2  # tables in memory
 
 
@@ -118,17 +119,13 @@ class RowReader:
     def _why_html(self, namespace: str, job: str) -> str:
         """Return `why()` for a job as HTML, from this snapshot and the earlier ones in its directory."""
         snapshot = self._snapshot
-        others = neighbours(snapshot)
-        earlier = [path for path in sorted(others, key=others.__getitem__) if others[path] < (snapshot.meta.index or 0)]
         with ExitStack() as stack:
-            opened = filter(None, (open_neighbour(path, snapshot) for path in earlier[-MAX_TRIAGED:]))
-            candidates = map(stack.enter_context, opened)
-            # After a restore onto new servers, a later backup can have a lower index.
-            snapshots = [*(each for each in candidates if snapshot not in discarded([each, snapshot])), snapshot]
-            explanation = why((namespace, job), *snapshots, reveal=self._reveal)
-        html = explanation._repr_html_()
-        if skipped := len(earlier) + 1 - len(snapshots):
-            html += f"<p>Skipped {counted(skipped, 'earlier file')} (damaged, from another cluster, or too many).</p>"
+            series, notes = Series([snapshot]), []
+            if path_is_file(snapshot.meta.source):  # and not a URL or a cluster
+                backups = enter_nearby_backups(stack, [snapshot], only_earlier=True)
+                series, notes = backups.series, backups.notes
+            explanation = why((namespace, job), series, reveal=self._reveal)
+        html = explanation._repr_html_() + "".join(f"<p>{escaped(note)}</p>" for note in notes)
         subjects = [f"jobs/{explanation.job}", *(change.place for change in explanation.changes)]
         return with_links(html, self._workload, subjects)
 

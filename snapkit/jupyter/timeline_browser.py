@@ -22,11 +22,12 @@ from snapkit._internal.display.html import escaped, plain_line, render, time_ele
 from snapkit._internal.display.theme import LIGHT
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.actions.clock import NAT, nanoseconds
+from snapkit.analysis.actions.series import series_of
 from snapkit.diff.history import ActionTable, actions_between
 from snapkit.errors import SnapshotError
 from snapkit.investigate.case import Mark, examined, source_code
 from snapkit.investigate.report.timeline_svg import timeline_svg
-from snapkit.jupyter.base_browser import Browser, has_object, oldest_first
+from snapkit.jupyter.base_browser import Browser, has_object
 from snapkit.jupyter.change_rows import changed_fields
 from snapkit.jupyter.grid import Grid, first_rows
 from snapkit.jupyter.grid_code import sorting_code
@@ -285,7 +286,7 @@ class TimelineBrowser(Browser):
 
     @cached_property
     def _actions(self) -> ActionTable | None:
-        return actions_between(oldest_first(self._snapshots))
+        return actions_between(series_of(self._snapshots, notes_left_out=False))
 
     # -- messages to and from the chart
 

@@ -9,7 +9,6 @@ import pytest
 import snapkit
 from snapkit.archive.discovery.listing import backups_in
 from snapkit.investigate.fleet.catalog import LeftOutWarning
-from snapkit.jupyter.base_browser import neighbours
 from tests.cli import output_of, run
 from tests.conftest import DATA
 
@@ -100,7 +99,7 @@ def test_the_notebooks_and_the_runbooks_choose_the_originals(source):
 
 def test_the_explorer_compares_only_with_originals():
     with snapkit.open(ORIGINALS[0]) as monday:
-        assert list(neighbours(monday)) == [Path(ORIGINALS[1])]
+        assert [path for _, path in snapkit.browse(monday).compare_list.options if path] == [Path(ORIGINALS[1])]
     assert len(backups_in(Path("b"), with_copies=True)) == 3
 
 

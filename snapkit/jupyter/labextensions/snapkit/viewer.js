@@ -48,7 +48,8 @@
     const { UUID } = await shared("@lumino/coreutils"); // `crypto.randomUUID` needs HTTPS or localhost
     const { ICommandPalette, MainAreaWidget, SessionContext, WidgetTracker, showErrorMessage } = apputils;
 
-    /** A page with the browser of some files. `view` is a key of STORIES, or "" for a single file. */
+    /** A page with the browser of some files. `view` is a key of STORIES, or "" for a single file.
+     * The path of a directory ends with a slash. */
     class Page extends Panel {
       constructor({ commands, serviceManager }, rendermime, view, paths) {
         super();
@@ -56,7 +57,7 @@
         Object.assign(this, { view, paths, _commands: commands });
         this.addClass("snapkit-Viewer");
         // The kernel works in the directory above, because the directory of a snapshot may be evidence.
-        this._folder = PathExt.dirname(PathExt.dirname(paths[0]));
+        this._folder = PathExt.dirname(paths[0].endsWith("/") ? paths[0] : PathExt.dirname(paths[0]));
         const path = PathExt.join(this._folder, UUID.uuid4()); // a page has its own kernel
         // By the end of this name, snapkit/jupyter/server.py knows that the kernel needs PYTHONSAFEPATH.
         const name = `${PathExt.basename(paths[0])} (snapkit viewer)`;
@@ -282,6 +283,8 @@
       const browser = () => browsers.tracker.currentWidget;
       const pathsOf = (models) => Array.from(models ?? [], ({ path }) => path).filter((path) => SNAPSHOT.test(path));
       const selected = () => pathsOf(browser()?.selectedItems());
+      const isFolder = ({ type }) => type === "directory";
+      const selectedFolders = () => Array.from(browser().selectedItems()).filter(isFolder).map(({ path }) => `${path}/`);
       const show = (view, paths) => commands.execute("snapkit:story", { view, paths: [...paths].sort() });
 
       /** Let the reader choose snapshots in a dialog, and return their paths. */
@@ -354,6 +357,13 @@
           contextMenu.addItem({ command, args: { isMenu: true }, selector, rank: 0 });
         }
       });
+      commands.addCommand("snapkit:happened-in-folder", {
+        label: STORIES.first,
+        icon: icons.historyIcon,
+        execute: () => show("first", selectedFolders()),
+      });
+      const folder = '.jp-DirListing-item[data-isdir="true"]';
+      contextMenu.addItem({ command: "snapkit:happened-in-folder", selector: folder, rank: 0 });
       commands.addCommand("snapkit:story", {
         execute: ({ view, paths }) => {
           const id = ["snapkit", view, ...paths].join(" ");
