@@ -28,7 +28,7 @@ def node_columns(workload: ClusterHealth, used: set[str]) -> tuple[dict[str, int
     if len(nodes) <= MAX_NODES:
         ids = sorted(nodes, key=lambda id: (nodes[id].name, id))
         return {id: column for column, id in enumerate(ids)}, [nodes[id] for id in ids]
-    groups = group_nodes(workload.snapshot.table("nodes", ["NodePool", "Datacenter"]), MAX_GROUPS)
+    groups = group_nodes(workload.snapshot._text_table("nodes", ["NodePool", "Datacenter"]), MAX_GROUPS)
     group_of = groups.to_dict()
     is_uniform = groups.nunique() == 1  # then only their states tell the nodes apart
     members = defaultdict(list)
