@@ -151,7 +151,9 @@ def test_a_damaged_older_backup_is_named(tmp_path):
 def test_a_damaged_newest_backup_gets_the_advice_to_name_an_older_one(tmp_path):
     folder = shutil.copytree(ACCIDENTS, tmp_path / "cut")
     (folder / "3.snap").write_bytes((ACCIDENTS / "3.snap").read_bytes()[:7000])
-    assert "another backup, name that file" in failed(run("recover", folder, "jobs/blog/site", "--to", tmp_path / "out"))
+    assert "another backup, name that file" in failed(
+        run("recover", folder, "jobs/blog/site", "--to", tmp_path / "out")
+    )
 
 
 def test_the_advice_for_the_tokens_of_a_role_names_a_file_that_works():

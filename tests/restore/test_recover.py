@@ -697,6 +697,7 @@ def test_the_embedded_server_gives_the_recorded_results(tmp_path: Path) -> None:
 
 
 @pytest.mark.nomad
+@pytest.mark.filterwarnings("ignore:The backup is from ANOTHER CLUSTER")
 def test_a_real_server_and_its_command_still_give_the_recorded_results(tmp_path: Path) -> None:
     nomad = binary()
     if release() < (1, 9):

@@ -162,6 +162,7 @@ def test_each_release_gets_back_what_it_saved(each_release: str, tmp_path: Path)
         assert leaves(answers(Api(server, api.token), release)) == leaves(saved)
 
 
+@pytest.mark.filterwarnings("ignore:The backup is from ANOTHER CLUSTER")
 def test_writes_and_plans_go_to_the_region_that_was_asked(tmp_path: Path) -> None:
     """Region `global` runs a newer release than `us`, and is authoritative."""
 

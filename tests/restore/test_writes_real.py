@@ -11,7 +11,7 @@ from snapkit.restore.restore import RestoreError, apply, plan, rollback
 from tests.cli import run
 from tests.support import agents
 
-pytestmark = pytest.mark.nomad
+pytestmark = [pytest.mark.nomad, pytest.mark.filterwarnings("ignore:The backup is from ANOTHER CLUSTER")]
 
 COPYING = {"accept": ["preflight.other-cluster"]}
 

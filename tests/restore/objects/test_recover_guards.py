@@ -38,7 +38,9 @@ def job(name="new", **fields):
 
 
 def step_of(client, table, record, **options):
-    (step,) = snapkit.recover(client, samples.archive({table: [record]}), f"{table}/*", dry_run=True, **options).step_list
+    (step,) = snapkit.recover(
+        client, samples.archive({table: [record]}), f"{table}/*", dry_run=True, **options
+    ).step_list
     return step
 
 

@@ -203,6 +203,7 @@ def test_old_access_is_skipped_and_the_rest_is_written(locked_out, selection):
     )
 
 
+@pytest.mark.filterwarnings("ignore:.*BEFORE A LOCK-OUT. jobs shop/web")
 def test_changed_objects_do_not_count_as_named_in_python(locked_out):
     with snapkit.open(FRIDAY) as backup, pytest.raises(RecoverError, match=LOCK_OUT):
         snapkit.recover(locked_out, backup, changed_objects(locked_out, backup, ["acl_policies", "jobs"]))
@@ -215,7 +216,8 @@ def test_a_rotated_secret_is_not_replaced_by_a_pattern(locked_out):
     advice = f"select only variables/shop/{stub['Path']} with overwrite=True"
     with pytest.raises(RecoverError, match=advice):
         snapkit.recover(locked_out, FRIDAY, "variables/shop/*", overwrite=True)
-    assert snapkit.recover(locked_out, FRIDAY, advice.split()[2], overwrite=True).summary == "1 object: 1 written"
+    with pytest.warns(UserWarning, match="BEFORE A LOCK-OUT"):
+        assert snapkit.recover(locked_out, FRIDAY, advice.split()[2], overwrite=True).summary == "1 object: 1 written"
 
 
 def test_the_runbook_suggests_no_name_of_old_access(locked_out):

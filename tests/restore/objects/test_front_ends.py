@@ -1,0 +1,307 @@
+"""The command, `recover()`, the runbook and the button choose the same backup, and show the same cautions first."""
+
+import ast
+import html
+import json
+import re
+import shutil
+import warnings
+from pathlib import Path
+
+import pytest
+
+import snapkit
+from snapkit.restore import recover as library
+from snapkit.restore.objects.recovery_result import Origin, Recovery, Step
+from snapkit.runbooks.verdict import StepFailedError
+from tests.cli import run
+from tests.conftest import ROOT, path_of
+from tests.jupyter.test_recover_button import control, select, text_of
+from tests.restore.accidents import ACCIDENTS, RELEASES, STAGING, live, night
+from tests.support import agents
+
+pytestmark = pytest.mark.filterwarnings("ignore::snapkit._internal.source_notes.SeriesWarning")
+
+OTHER = "preflight.other-cluster"
+
+
+@pytest.fixture(autouse=True)
+def _at_home(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    Path("backups").mkdir()
+
+
+def register(client, release, command="/bin/true", **group):
+    task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", command]}}
+    groups = [{"Name": "g", "Tasks": [task], **group}]
+    job = {"ID": "app", "Datacenters": ["dc1"], "Meta": {"release": release}, "TaskGroups": groups}
+    client.put("/v1/jobs", {"Job": job})
+
+
+# Each accident saves some backups, whose names are not in the order of time, and returns the job.
+
+
+def purged(client, monkeypatch, command="/bin/true"):
+    for name in ("c", "a"):
+        register(client, name, command)
+        client.save(f"backups/{name}.snap")
+    client.delete("/v1/job/app", purge="true")
+    client.save("backups/b.snap")
+    return "default", "app"
+
+
+def malicious(client, monkeypatch):
+    return purged(client, monkeypatch, "xmrig -o stratum+tcp://pool.example.com:3333")
+
+
+def of_another_cluster(client, monkeypatch):
+    monkeypatch.setattr(library, "origin_of", lambda *_: Origin("It is from ANOTHER CLUSTER."))
+    return purged(client, monkeypatch)
+
+
+def sticky(client, monkeypatch):
+    job = client.get("/v1/job/web", namespace="shop").value
+    job["TaskGroups"][0]["EphemeralDisk"] = {"Migrate": True, "SizeMB": 300}
+    for name in ("c", "a", ""):
+        job["TaskGroups"][0]["Meta"] = {"release": name}
+        client.put("/v1/jobs", {"Job": job}, namespace="shop")
+        if name:
+            client.save(f"backups/{name}.snap")
+    return "shop", "web"
+
+
+def cluster_id(client):
+    with client.snapshot() as state:
+        return (state.meta.cluster_id or "")[:8]
+
+
+# Each front end recovers the job, adds what it has displayed to `shown`, and returns the file that it names.
+
+
+def by_command(client, job, shown, monkeypatch):
+    monkeypatch.setattr("snapkit.cli.commands.recover.note", lambda *lines, **_: shown.extend(lines))
+    arguments = "--overwrite", "--accept", OTHER, "--confirm", client.address, "--json"
+    return json.loads(run("recover", "backups", "/".join(["jobs", *job]), *arguments).out)["Source"]
+
+
+def by_python(client, job, shown, monkeypatch):
+    with warnings.catch_warnings(action="always"):
+        warnings.showwarning = lambda message, *_: shown.append(str(message))
+        return snapkit.recover(client, "backups/", [("jobs", *job)], overwrite=True, accept=[OTHER]).source
+
+
+def by_runbook(client, job, shown, monkeypatch):
+    objects = ["/".join(["jobs", *job])]
+    runbook = snapkit.RecoverObjects(address=client.address, backup="backups", confirm=cluster_id(client), timeout=0)
+    runbook.connect(), runbook.choose_backup(objects), runbook.list_missing(objects)
+    shown.extend(detail for detail in runbook.plan(objects, True, OTHER).details if isinstance(detail, str))
+    runbook.recover()
+    return runbook.chosen.name
+
+
+def by_button(client, job, shown, monkeypatch):
+    pytest.importorskip("ipywidgets")
+    browser = snapkit.browse(*Path("backups").iterdir(), client)
+    browser.view.value = "actions"
+    rows = [row for row, about in enumerate(browser._rows.objects) if about == ("jobs", job)]
+    select(browser, max(rows, key=lambda row: browser._rows.action(row).between))
+    browser._recover_button.click()
+    form = browser.object
+    shown.append(text_of(form))
+    control(form, "To write").value = cluster_id(client)
+    control(form, "Recover").click()
+    return re.search(r"from (\S+) \(taken", shown[0])[1]
+
+
+FRONT_ENDS = [by_button, by_command, by_python, by_runbook]  # The button needs the first purge as its last row.
+
+
+@pytest.mark.parametrize("front_end", FRONT_ENDS)
+@pytest.mark.parametrize(
+    ("accident", "words"),
+    [(purged, []), (malicious, ["MALICIOUS"]), (of_another_cluster, ["ANOTHER CLUSTER"]), (sticky, ["sticky disks"])],
+)
+def test_each_front_end_chooses_the_same_backup_and_shows_its_cautions_first(front_end, accident, words, monkeypatch):
+    shown, before_write = [], []
+    write = library.write
+
+    def observed(*arguments):
+        before_write.append(" ".join(shown))
+        return write(*arguments)
+
+    monkeypatch.setattr(library, "write", observed)
+    with live(path_of("v2.0.5/monday")) as client:
+        job = accident(client, monkeypatch)
+        preview = snapkit.recover(client, "backups/a.snap", [("jobs", *job)], overwrite=True, dry_run=True)
+        assert [word in caution for word, caution in zip(words, preview.cautions, strict=True)] == [True] * len(words)
+        assert Path(front_end(client, job, shown, monkeypatch)).name == "a.snap"
+        after = snapkit.recover(client, "backups/a.snap", [("jobs", *job)], dry_run=True)
+    (text,) = before_write
+    assert [text.count(caution) for caution in preview.cautions] == [1] * len(words)
+    assert all(caution in html.unescape(preview._repr_html_()) for caution in preview.cautions)
+    assert after.steps["Action"].tolist() == ["same"]
+
+
+@pytest.mark.nomad
+def test_each_front_end_gets_a_job_back_from_a_directory_on_real_nomad(tmp_path, monkeypatch):
+    with agents.servers(tmp_path, 1, nomad=agents.installed("1.11.3")) as (server,):
+        token = agents.bootstrap(server.address)
+        agents.wait_for_key(server.address, token)
+        monkeypatch.setenv("NOMAD_ADDR", server.address)
+        monkeypatch.setenv("NOMAD_TOKEN", token)
+        client = snapkit.Client.from_env()
+        agents.until(lambda: cluster_id(client))
+        job = malicious(client, monkeypatch)
+        for front_end in FRONT_ENDS:
+            shown = []
+            assert Path(front_end(client, job, shown, monkeypatch)).name == "a.snap"
+            assert (client.get("/v1/job/app").value["Meta"], "MALICIOUS" in str(shown)) == ({"release": "a"}, True)
+            client.delete("/v1/job/app", purge="true")
+
+
+@pytest.mark.essential
+def test_no_front_end_reads_a_private_member_of_a_recovery():
+    members = {*dir(Recovery), *dir(Step), *vars(Recovery([], "", "", None, True))}
+    private = {name for name in members if re.fullmatch(r"_[a-z_]*[a-z]", name)}
+    assert {"_risks", "_sticky_warning", "_suspicion", "_mask"} <= private
+    package = ROOT / "snapkit"
+    files = [file for file in (package / "cli").rglob("*.py") if "snapkit.restore.recover" in file.read_text("utf-8")]
+    assert files
+    for file in (*files, package / "runbooks/recover_objects.py", package / "jupyter/recover_button.py"):
+        reads = [node for node in ast.walk(ast.parse(file.read_bytes())) if isinstance(node, ast.Attribute)]
+        assert not {node.attr for node in reads if ast.unparse(node.value) != "self"} & private, file
+
+
+# -- the forms of an argument in Python
+
+BLOG = ["jobs/blog/site", "variables/blog/nomad/jobs/site"]
+FORMS = {
+    "directory": lambda folder: f"{folder}/",
+    "path": Path,
+    "pattern": lambda folder: f"{folder}/*.snap",
+    "list": lambda folder: sorted(Path(folder).iterdir()),
+    "generator": lambda folder: Path(folder).glob("*.snap"),
+    "Backups": snapkit.Backups,
+}
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("form", FORMS)
+def test_python_chooses_among_the_backups_of_each_form(form):
+    with live(ACCIDENTS / "3.snap") as client:
+        recovery = snapkit.recover(client, FORMS[form](ACCIDENTS), BLOG)
+    assert (Path(recovery.source).name, recovery.to_frame()["Result"].tolist()) == ("2.snap", ["written"] * 2)
+
+
+def test_the_command_takes_a_pattern():
+    with live(ACCIDENTS / "3.snap"):
+        ran = run("recover", ACCIDENTS / "*.snap", *BLOG, "--dry-run", "--json")
+    assert Path(json.loads(ran.out)["Source"]).name == "2.snap"
+
+
+def test_python_has_the_notes_of_the_command_as_warnings_and_in_its_result():
+    with live(ACCIDENTS / "3.snap") as client:
+        printed = run("recover", ACCIDENTS, "*/blog/*", "--dry-run").err.splitlines()
+        with pytest.warns(UserWarning) as caught:  # noqa: PT030
+            recovery = snapkit.recover(client, ACCIDENTS, "*/blog/*", dry_run=True)
+    reason, further, advice = (str(each.message) for each in caught)
+    assert [f"snapkit: note: {note}" for note in (reason, further)] == printed[:2]
+    assert (recovery.notes, "2.snap also has jobs/blog/site" in recovery._repr_html_()) == ([further, advice], True)
+
+
+@pytest.mark.parametrize("selector", ["acl_tokens/ops dashboard", "acl_tokens/7b39c614", "variables/psp/credentials"])
+def test_python_resolves_a_selector_as_the_command_does(selector):
+    monday = ROOT / "data/nightly/intrusion/monday.snap"
+    with live(monday) as client:
+        (step,) = json.loads(run("recover", monday, selector, "--dry-run", "--json").out)["Steps"]
+        assert snapkit.recover(client, monday, selector, dry_run=True).steps["Key"].tolist() == [tuple(step["Key"])]
+
+
+@pytest.mark.essential
+def test_one_snapshot_is_still_never_guessed_from_a_directory():
+    with live(ACCIDENTS / "3.snap") as client:
+        for call in (snapkit.open, lambda folder: snapkit.plan_restore(client, folder)):
+            with pytest.raises(snapkit.SnapshotError, match="directory"):
+                call(ACCIDENTS)
+
+
+# -- a choice that is in doubt
+
+
+def two_clusters(folder):
+    shutil.copy(ACCIDENTS / "3.snap", folder)
+    shutil.copy(STAGING, folder)
+    return "jobs/pay/bank"
+
+
+def a_clone(folder):
+    night(folder, 1, {"web": 10})
+    night(folder, 2, {"web": 20}, "b")
+    return "jobs/shop/web"
+
+
+def twins(folder):
+    night(folder, 1, {"web": 10}).rename(folder / "twin.snap")
+    night(folder, 1, {"web": 20})
+    night(folder, 2, {"api": 20})
+    return "jobs/shop/web"
+
+
+def an_unreadable_file(folder):
+    shutil.copy(ACCIDENTS / "2.snap", folder)
+    (folder / "3.snap").write_bytes(b"")
+    return "jobs/blog/site"
+
+
+def a_damaged_file(folder):
+    for name, size in (("2.snap", None), ("3.snap", 7000)):
+        (folder / name).write_bytes((ACCIDENTS / name).read_bytes()[:size])
+    return "jobs/blog/site"
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("fill", "words", "stops_runbook"),
+    [
+        (two_clusters, "several clusters", True),
+        (a_clone, "a clone", True),
+        (twins, "different content", True),
+        (an_unreadable_file, "can't be read", False),
+        (a_damaged_file, "truncated", False),
+    ],
+)
+def test_a_choice_in_doubt_is_refused_in_each_front_end(fill, words, stops_runbook):
+    selector = fill(Path("backups"))
+    with live(RELEASES / "3.snap") as client:
+        ran = run("recover", "backups", selector, "--dry-run")
+        assert (ran.status, words in ran.err, ran.out) == (2, True, "")
+        for form in ("directory", "pattern", "list"):
+            with pytest.raises(snapkit.SnapshotError, match=f"{words}.*file"):
+                snapkit.recover(client, FORMS[form]("backups"), selector)
+        runbook = snapkit.RecoverObjects(address=client.address, backup="backups")
+        runbook.connect()
+        if stops_runbook:
+            with pytest.raises(StepFailedError, match=f"{words}.*`backup`"):
+                runbook.choose_backup(selector)
+        else:  # It goes on, and its confirmation repeats this.
+            verdict = runbook.choose_backup(selector)
+            assert (verdict.status, "1 newer backup could not be used" in verdict.text) == ("warning", True)
+
+
+@pytest.mark.essential
+def test_the_runbook_plans_no_other_objects_from_a_backup_that_it_chose_for_some():
+    with live(ACCIDENTS / "3.snap") as client:
+        runbook = snapkit.RecoverObjects(address=client.address, backup=ACCIDENTS)
+        runbook.connect(), runbook.choose_backup(BLOG), runbook.list_missing(BLOG)
+        with pytest.raises(StepFailedError, match="chosen for other objects"):
+            runbook.plan("jobs/pay/bank")
+
+
+def test_the_runbook_names_a_newer_backup_with_another_version():
+    objects = ["jobs/shop/api", "variables/shop/shared/db"]
+    with live(ACCIDENTS / "3.snap") as client:
+        runbook = snapkit.RecoverObjects(address=client.address, backup=ACCIDENTS)
+        runbook.connect(), runbook.choose_backup(objects)
+        assert "2.snap has another version of variables/shop/shared/db" in repr(runbook.list_missing(objects))
+    assert runbook.chosen.name.endswith("1.snap")
