@@ -38,6 +38,7 @@ class Series(Sequence[Snapshot]):
         log: The Raft log of one of the servers.
         left_out: The backups whose state a restore onto new servers discarded, the oldest first.
         damaged: The names of the files that were skipped, because they are damaged or can't be read.
+        older: The number of older backups that the user has chosen not to open.
         indexes: The Raft index of each snapshot, or 0 if it is unknown.
 
     Raises:
@@ -50,6 +51,7 @@ class Series(Sequence[Snapshot]):
         log: Log | None = None,
         left_out: Iterable[Snapshot] = (),
         damaged: Iterable[str] = (),
+        older: int = 0,
     ) -> None:
         given = list(snapshots)
         require_one_cluster(given, log)
@@ -57,6 +59,7 @@ class Series(Sequence[Snapshot]):
         self.log = log
         self.left_out = tuple(left_out)
         self.damaged = tuple(damaged)
+        self.older = older
         self.indexes = tuple(snapshot.meta.index or 0 for snapshot in self._snapshots)
         self._describers: dict[bool, Describer] = {}
         self._formatters: dict[bool, ActionFormatter] = {}
@@ -73,7 +76,7 @@ class Series(Sequence[Snapshot]):
 
     def with_log(self, log: Log | None) -> Series:
         """Return the same snapshots with another log, or without one."""
-        return self if log is self.log else Series(self, log, self.left_out, self.damaged)
+        return self if log is self.log else Series(self, log, self.left_out, self.damaged, self.older)
 
     @cached_property
     def states(self) -> Sequence[Snapshot]:
@@ -158,7 +161,7 @@ def enter_series(
     return series if log is None else series.with_log(enter_log(stack, log, series))
 
 
-def series_of(files: Sequence[Snapshot | str], *, notes_left_out: bool = True) -> Series:
+def series_of(files: Sequence[Snapshot | str], *, older: int = 0, notes_left_out: bool = True) -> Series:
     """Return open snapshots as a series without those that a restore discarded. A string names a damaged file."""
     snapshots = [each for each in files if isinstance(each, Snapshot)]
     lost = discarded(snapshots)
@@ -167,7 +170,7 @@ def series_of(files: Sequence[Snapshot | str], *, notes_left_out: bool = True) -
     skipped = dict.fromkeys([*_skipped_among(snapshots), *lost, *(each for each in files if isinstance(each, str))])
     kept = [each for each in snapshots if each not in skipped]
     left_out = [each for each in skipped if isinstance(each, Snapshot)]
-    return Series(kept, None, left_out, [each for each in skipped if isinstance(each, str)])
+    return Series(kept, None, left_out, [each for each in skipped if isinstance(each, str)], older)
 
 
 def remember_origin(series: Series, files: Sequence[Snapshot | str]) -> None:

@@ -47,6 +47,7 @@ from snapkit.investigate.triage.leak_review.job_differences import (
 from snapkit.investigate.triage.permission_indicators import acl_of, gained
 from snapkit.snapshot import Snapshot, Snapshots
 from snapkit.snapshot.ids import job_of_run
+from snapkit.snapshot.series_arguments import OpenSeries
 
 #: A heartbeat changes the ModifyIndex of a node, and a new allocation can change that of a job.
 _INDEX_FIELDS = {"nodes": "CreateIndex", "jobs": "JobModifyIndex"}
@@ -103,7 +104,7 @@ def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
         opened = series if len(series) > 1 else [*series.left_out, *series]  # A discarded backup is still a baseline.
         if len(opened) < 2:
             raise SnapshotError("baseline_differences() needs at least two snapshots.")
-        if series.left_out and len(series) > 1:
+        if series.left_out and len(series) > 1 and not isinstance(snapshots[0], OpenSeries):  # which has said so
             warn(describe_discarded(series.left_out))
         rows = [(row.kind, row.name, row.reason) for row in net_differences(opened[0], opened[-1])]
     return typed_frame(("Kind", "Name", "Reason"), rows)
