@@ -51,8 +51,7 @@ class Check:
 
     def total_finding(self, count: int, *, listed: int, is_exact: bool = True) -> Finding:
         """Return the finding that ends a truncated list, and has the total. An inexact count is a lower bound."""
-        total = f"{count:,}" if is_exact else f"over {count - 1:,}"
-        return TotalFinding.of(self.finding("", ""), total, listed)
+        return TotalFinding.of(self.finding("", ""), count, listed, is_exact=is_exact)
 
 
 def read_checks(package: str) -> dict[str, Check]:

@@ -251,7 +251,7 @@ def _nomad_error(sent: archive.Archive) -> str | None:
 def _crash_reason(file: IO[bytes]) -> str | None:
     """Return the first finding that would crash a real leader."""
     file.seek(0)
-    for finding in verify(file, level="records").finding_list:
+    for finding in verify(file, level="records", most=1).finding_list:
         if finding.check in _CRASHING_CHECKS:
             return f"{finding.place}: {finding.message} (a real leader panics here)"
     return None

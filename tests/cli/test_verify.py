@@ -582,9 +582,10 @@ def test_repeated_findings_are_combined_unless_all_are_requested(tmp_path: Path)
     assert line.startswith("error: state.field-type: state.bin record 1 (Job): ")
     assert "(found 5,000 times). " in line
     assert len([line for line in told("--all") if "state.field-type" in line]) == 5000
-    listed = json.loads(run("verify", path, "--json").out)["reports"][0]["findings"]
-    assert [f["place"] for f in listed if f["check"] == "state.field-type"][-1] == "and so on"
-    each = json.loads(run("verify", path, "--json", "--all").out)["reports"][0]["findings"]
+    assert told()[0].startswith(told("--all")[0]), "the counts include the findings that are not listed"
+    assert "found 5,000 times; the first 20 are listed" in "".join(told("--format", "html"))
+    assert "record 5,000 (Job)" in "".join(told("--format", "html", "--all"))
+    each = json.loads(run("verify", path, "--json").out)["reports"][0]["findings"]
     assert len([f for f in each if f["check"] == "state.field-type"]) == 5000
 
 

@@ -168,10 +168,10 @@ def test_the_short_text_has_one_line_per_kind_and_no_notes() -> None:
     ]
     stored = Finding("refs.eval-job", "warning", MORE_FINDINGS, "any words", "nothing")
     assert "its job is gone (at least 11 more)" in Report("a.snap", (*many, stored)).to_text(details=False)
-    more = TotalFinding.of(many[-1], "5,000", listed=11)
+    more = TotalFinding.of(many[-1], 5_000, listed=11)
     assert list(asdict(more)) == ["check", "severity", "place", "message", "advice", "job", "command"]
     last = Report("a.snap", (*many, more)).to_text(details=False, hint="--all").splitlines()
-    assert last[0] == "a.snap: OK; 12 warnings"
+    assert last[0] == "a.snap: OK; 5,000 warnings"
     assert last[1:] == ["warning: refs.eval-job: table evals, e0: its job is gone (found 5,000 times). Nothing."]
 
 
@@ -334,7 +334,8 @@ def test_a_notebook_shows_20_findings_and_the_number_of_others() -> None:
     many = Report("many", (ORPHAN,) * 250)
     assert Page(many._repr_html_()).text.count(ORPHAN.place) == 20
     assert "230 more findings" in many._repr_html_()
-    assert Page(many.to_html()).text.count(ORPHAN.place) == 250
+    assert Page(many.to_html()).text.count(ORPHAN.place) == 20
+    assert "found 250 times; the first 20 are listed" in many.to_html()
     assert "<html" not in many._repr_html_()
     assert "<style" not in many._repr_html_()
 
@@ -412,7 +413,7 @@ MADE = st.builds(
 
 @given(MADE)
 def test_generated_reports_are_well_formed_and_reproducible(report: Report) -> None:
-    again = Report(*(getattr(report, name) for name in Report.__slots__))
+    again = Report(**{name: getattr(report, name) for name in Report.__slots__})
     for form in FORMATS.values():
         assert harmless(form(report))
         assert form(report) == form(again)
@@ -437,7 +438,7 @@ def test_the_place_is_omitted_only_if_the_message_has_that_name(place, message, 
 
 
 def test_a_total_equals_its_stored_copy():
-    total = TotalFinding.of(Finding("refs.job", "note", "", "", ""), "5,000", 20)
+    total = TotalFinding.of(Finding("refs.job", "note", "", "", ""), 5_000, 20)
     stored = Finding(**asdict(total))
     assert {total} == {stored}
     assert total != replace(stored, severity="error")

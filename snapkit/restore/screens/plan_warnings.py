@@ -10,7 +10,7 @@ from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit.checks.registry import Check
 from snapkit.errors import as_sentence
-from snapkit.findings import MORE_FINDINGS, Finding
+from snapkit.findings import Finding, count_findings, is_count_exact, limit_findings
 from snapkit.restore.messages import CHECKS
 from snapkit.restore.planning.job_effect_findings import JOB_CHECKS, NEW_SERVERS
 from snapkit.restore.planning.job_effect_prediction import DATA_LOST
@@ -78,17 +78,17 @@ def warning_lines(warnings: Iterable[Finding], backup: str) -> Iterator[Line]:
 
 
 def _by_advice(findings: Iterable[Finding]) -> list[list[Finding]]:
-    """Group the findings that have the same check and the same advice."""
+    """Group the findings that have the same check and the same advice. Each may have its own, so they are limited."""
     groups = defaultdict(list)
-    for finding in findings:
+    for finding in limit_findings(findings, unlimited=JOB_CHECKS):
         groups[finding.check, finding.advice].append(finding)
     return list(groups.values())
 
 
 def _rest_and_advice(group: Sequence[Finding]) -> Iterator[Line]:
     if others := group[MAX_LISTED:]:
-        at_least = "at least " if group[-1].place == MORE_FINDINGS else ""
-        yield Line(f"The plan has {at_least}{counted(len(others), 'more finding')} of this kind.", "detail")
+        at_least = "" if is_count_exact(others) else "at least "
+        yield Line(f"The plan has {at_least}{counted(count_findings(others), 'more finding')} of this kind.", "detail")
     if advice := group[0].advice:
         yield Line(as_sentence(advice), "detail")
 

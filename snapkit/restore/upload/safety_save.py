@@ -62,7 +62,7 @@ class SafetySave:
                 publish(Path(downloaded.path), Path(path), overwrite=True)
                 warn_if_shared(path)
                 details |= _journal_details(downloaded)
-            report = verify(path, limits=LIVE_LIMITS)
+            report = verify(path, limits=LIVE_LIMITS, most=1)
             details["verified"] = report.summary
             if not report.ok:
                 first = next(str(finding) for finding in report.finding_list if finding.severity == "error")
