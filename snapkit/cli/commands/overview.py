@@ -25,7 +25,7 @@ def overview(file: File, identity: Identity = None, json_: Json = False) -> None
     from snapkit.investigate.overview.overview import build_overview
 
     with opened(file, identity) as snapshot:
-        result = build_overview(snapshot, now=None, workload=ClusterHealth(snapshot), risks=None)
+        result = build_overview(snapshot, now=None, workload=ClusterHealth(snapshot), risks=None, all_failures=json_)
         key = ["--identity", identity_file(identity)] if snapshot.archive.encrypted and identity_file(identity) else []
     if json_:
         print_json(result.to_json())
