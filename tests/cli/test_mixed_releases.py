@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from snapkit._internal.schema.codec import decompress_payload
 
 from . import output_of, run
 
@@ -74,12 +73,12 @@ def test_the_history_of_a_node_has_its_attributes(tmp_path):
         snapkit.Catalog(BACKUPS, store=tmp_path).when("nodes", "app-1", "Attributes.kernel.name > 3")
 
 
-def test_people_get_the_text_of_a_payload_and_programs_the_stored_value():
+def test_people_get_the_text_of_a_payload_and_programs_its_base64():
     arguments = ("show", SECOND, "jobs", "default", FAILED_RUN)
     for_people = json.loads(output_of(*arguments, "--reveal"))
     for_programs = json.loads(output_of(*arguments, "--reveal", "--json"))
     assert for_people == for_programs | {"PayloadText": PAYLOAD}
-    assert decompress_payload(base64.b64decode(for_programs["Payload"])) == PAYLOAD.encode()
+    assert base64.b64decode(for_programs["Payload"]) == PAYLOAD.encode()
     assert PAYLOAD in output_of("show", SECOND, "jobs", "--columns", "Payload", "--reveal")
     assert PAYLOAD in output_of("show", SECOND, "allocs", "--columns", "Job.Payload", "--reveal")
     assert "clip-2" not in output_of(*arguments) + output_of("show", SECOND, "jobs", "--columns", "Payload")

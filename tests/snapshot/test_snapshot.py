@@ -234,8 +234,8 @@ def test_objects_returns_all_records_in_order(open_: Open) -> None:
     for table in snap.tables.index:
         found = list(snap.objects(table))
         assert len(found) == snap.tables.Count[table]
-        if table == "jobs":
-            assert found == [snap.get(table, key) for key in snap.jobs.index]
+        if table == "deployments":
+            assert found == [snap.get(table, key) for key in snap.deployments.index]
 
 
 def test_objects_can_return_selected_fields(open_: Open) -> None:
