@@ -9,11 +9,13 @@ It exits with 1 if a goal of README.md is missed. Counting the open files needs 
 from __future__ import annotations
 
 import argparse
+import gc
 import hashlib
 import json
 import sys
 import tempfile
 import time
+import tracemalloc
 from collections.abc import Callable
 from functools import partial
 from itertools import pairwise
@@ -21,6 +23,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import pyarrow as pa
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 import snapkit
@@ -32,10 +35,13 @@ from snapkit.archive.io import spool
 from snapkit.snapshot import series
 from snapkit.snapshot.keyring import Keyring
 
+LARGER = ROOT / "data/larger/larger.snap"
 VARIABLES = 2_000
 INDICATORS = 1_000
 MAX_SECONDS = 3  # for all indicators
 MAX_GROWTH = 1.5  # of the CPU time for each backup, from one directory to the next
+TABLE_BACKUPS = 100
+MAX_KEPT = 0.1  # the memory that stays after the result of `Backups.table()` is deleted, as a share of it
 COMMANDS = {"`search DIR`": "search {} stratum", "`report DIR`": "report {} --json"}
 
 
@@ -89,7 +95,7 @@ def measure_indicators(directory: Path) -> bool:
     return worst <= MAX_SECONDS
 
 
-def count_open_files(backups: Path, count: int) -> int:
+def count_open_files(backups: Path) -> int:
     """Return the most files that are open while a series is opened and searched, as if each state were large."""
     counts, create = [], tempfile.TemporaryFile
 
@@ -101,16 +107,47 @@ def count_open_files(backups: Path, count: int) -> int:
         mock.patch.object(series, "MAX_WHOLE_BYTES", 0),
         mock.patch.object(spool, "IN_MEMORY", 0),
         mock.patch.object(tempfile, "TemporaryFile", count_and_create),
-        snapkit.Backups(backups, newest=count) as opened,
+        snapkit.Backups(backups) as opened,
     ):
         opened.search("stratum")
     return max(counts)
 
 
-def write_backups(directory: Path, count: int) -> Path:
+def allocated_bytes() -> int:
+    gc.collect()
+    return tracemalloc.get_traced_memory()[0] + pa.total_allocated_bytes()
+
+
+def measure_table(directory: Path) -> bool:
+    """Print the time and the memory of `Backups.table()`. Return whether it holds one table at a time."""
+    print(f"| {TABLE_BACKUPS} backups | rows | CPU time, of a loop | peak, of the result | kept, of the result |")
+    print("| --- | --- | --- | --- | --- |")
+    results = []
+    with snapkit.Backups(write_backups(directory / "table", TABLE_BACKUPS, LARGER)) as backups:
+        for name in ("alloc_resources", "allocs"):  # The smaller one first: Arrow has one peak for the process.
+            seconds = cpu_seconds(partial(backups.table, name))
+            tracemalloc.start()
+            start = allocated_bytes()
+            rows = backups.table(name)
+            peak = tracemalloc.get_traced_memory()[1] + pa.default_memory_pool().max_memory() - start
+            count, size = len(rows), allocated_bytes() - start
+            del rows
+            kept = allocated_bytes() - start
+            tracemalloc.stop()
+            with snapkit.Backups(backups) as again:
+                loop = sum(cpu_seconds(partial(each.table, name)) for each in again)
+            print(
+                f"| `{name}` | {count:,} | {seconds / loop:.2f} | {peak / size:.2f} | {kept / size:.2f} |", flush=True
+            )
+            results.append(kept <= MAX_KEPT * size)
+    print()
+    return all(results)
+
+
+def write_backups(directory: Path, count: int, sample: Path = SAMPLE) -> Path:
     directory.mkdir()
     for night in range(count):
-        write_later(SAMPLE, directory / f"{night:04}.snap", night, shuffle=False)
+        write_later(sample, directory / f"{night:04}.snap", night, shuffle=False)
     return directory
 
 
@@ -129,7 +166,7 @@ def measure_commands(directories: dict[int, Path]) -> bool:
 
 def measure_open_files(directories: dict[int, Path]) -> bool:
     """Print the last row of that table. Return whether it meets the goal."""
-    counts = [count_open_files(backups, count) for count, backups in directories.items()]
+    counts = list(map(count_open_files, directories.values()))
     print(f"| open files | {' | '.join(map(str, counts))} |\n", flush=True)
     return max(counts) == counts[0]
 
@@ -141,7 +178,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as temporary:
         directories = {count: write_backups(Path(temporary, str(count)), count) for count in sorted(options.backups)}
         # The commands come first, because the peak memory of a new process starts at that of its parent.
-        results = [measure_commands(directories), measure_open_files(directories), measure_indicators(Path(temporary))]
+        results = [measure_commands(directories), measure_open_files(directories)]
+        results += [measure_table(Path(temporary)), measure_indicators(Path(temporary))]
     sys.exit(0 if all(results) else 1)
 
 
