@@ -53,7 +53,7 @@ def read_newest(stack: ExitStack, backups: Sequence[ListedBackup], count: int | 
         for backup in reversed(backups):
             progress(len(opened), total)
             try:
-                read.append(ReadBackup(backup, _open_if_intact(stack, backup)))
+                read.append(ReadBackup(backup, open_if_intact(stack, backup)))
             except (SourceError, LimitError) as error:
                 if not opened:  # It may be intact, and an answer without it would be out of date.
                     raise
@@ -69,7 +69,8 @@ def read_newest(stack: ExitStack, backups: Sequence[ListedBackup], count: int | 
     return read[::-1]
 
 
-def _open_if_intact(stack: ExitStack, backup: ListedBackup) -> CheckedSource:
+def open_if_intact(stack: ExitStack, backup: ListedBackup) -> CheckedSource:
+    """Verify a backup, and open it until the stack closes. If it is damaged, the result has no snapshot."""
     with ExitStack() as own:
         checked = check_source(own, backup.source)
         if checked.intact is None:

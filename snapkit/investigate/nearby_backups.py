@@ -22,12 +22,12 @@ from snapkit.archive.discovery.find_backups import why_not_read
 from snapkit.archive.discovery.listing import ListedBackup, in_order, list_named
 from snapkit.archive.path_expansion import backups_of
 from snapkit.errors import SnapshotError, SourceError
-from snapkit.investigate.report.handout import check_source
+from snapkit.investigate.backups_reading import open_if_intact
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.series import SeriesOpener
 
 MAX_NAMED = 20  # files in a sentence
-DAMAGED = "It is damaged."
+DAMAGED = "It is damaged, or can't be read. `snapkit verify` gives the reason."
 FOREIGN = "It is from another cluster."
 
 
@@ -118,18 +118,14 @@ def _open_intact(
             if backup.source in given:
                 opened.append(given[backup.source])
                 continue
-            with ExitStack() as own:
-                try:
-                    snapshot = check_source(own, backup.source).intact
-                except SnapshotError:  # such as a missing key or permission
-                    snapshot = None
-                if snapshot is None:
-                    reason = DAMAGED if backup.is_readable else why_not_read(backup.location, backup.header)
-                    skipped[backup.name] = reason
-                    continue
+            snapshot = None
+            with suppress(SnapshotError):  # such as a missing key or permission
+                snapshot = open_if_intact(stack, backup).snapshot
+            if snapshot is None:
+                skipped[backup.name] = DAMAGED if backup.is_readable else why_not_read(backup.location, backup.header)
+            else:
                 note_rest(backup.source, snapshot.archive)
                 opened.append(opener.add(snapshot))
-                stack.enter_context(own.pop_all())
     return opened, skipped
 
 
