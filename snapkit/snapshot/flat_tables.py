@@ -2,6 +2,8 @@
 
 To add one, add an entry to `FLAT_TABLES`. Missing or empty strings are NaN, and all integers are Int64.
 The store of `fleet` caches their rows, so a change of a table needs a migration of `formats.STORE`.
+It computes them for many snapshots at once. So each table has the hidden column `_snapshot`, and a join on IDs or
+names must include it. Numbers such as `_alloc` are unique across the snapshots.
 """
 
 from __future__ import annotations
@@ -29,7 +31,7 @@ from snapkit.snapshot.nested_columns import Own, Reader, Selection, dotted_colum
 from snapkit.snapshot.tables import TEXT
 from snapkit.snapshot.template_references import references
 
-KEY, NUMBER, VALUE = Own.KEY, Own.NUMBER, Own.VALUE
+KEY, NUMBER, SNAPSHOT, VALUE = Own.KEY, Own.NUMBER, Own.SNAPSHOT, Own.VALUE
 COUNTS = ("Running", "Starting", "Failed", "Queued")  # of a task group, in its job's summary
 #: The columns with the key of the record that a row comes from, by the first of the `sources` of its table.
 KEY_COLUMNS = {"jobs": ("Namespace", "JobID"), "allocs": ("AllocID",), "nodes": ("NodeID",), "evals": ("EvalID",)}
@@ -75,7 +77,9 @@ class FlatTable:
             reader.take(source, records_of(BY_TABLE[source]))
         if self.counts_resources:
             reader.take(BEFORE_POSTSTART, records_of(BY_TABLE[BEFORE_POSTSTART]))
-        return reader.frame(self)
+        frame = reader.frame(self)
+        del frame["_snapshot"]
+        return frame
 
     def item_fields(
         self, records_of: Callable[[RecordType], Iterable[Buffer]], paths: Iterable[str], mask: Mask
@@ -105,20 +109,24 @@ class FlatReader:
                 by_source[selection.table].append(selection)
         self._readers = {source: Reader(BY_TABLE[source], selections) for source, selections in by_source.items()}
 
-    def take(self, source: str, records: Iterable[Buffer]) -> None:
-        """Decode the next records of a stored table, if a flat table needs them."""
+    def take(self, source: str, records: Iterable[Buffer], snapshot: int = 0) -> None:
+        """Decode the next records of a stored table, if a flat table needs them.
+
+        `snapshot` numbers several snapshots. Either all of them have the table `BEFORE_POSTSTART`, or none.
+        """
         if source == BEFORE_POSTSTART and any(True for _ in records):
             self._counts_poststart = False
         elif source in self._readers:
-            self._readers[source].take(with_masked_events(source, records, self._mask_of_events))
+            self._readers[source].take(with_masked_events(source, records, self._mask_of_events), snapshot)
 
     def frame(self, table: FlatTable) -> pd.DataFrame:
-        """Return one of the tables, after the last record."""
+        """Return one of the tables with its column `_snapshot`, after the last record."""
         mask_of_parts = None if table.from_secrets else self._mask
         parts = [self._readers[each.table].table(each, mask_of_parts) for each in table.selections]
         options = {"counts_poststart": self._counts_poststart} if table.counts_resources else {}
         frame = table.combine(*map(_plain_frame, parts), **options)
-        frame = frame[[name for name in frame.columns if not name.startswith("_")]].reset_index(drop=True)
+        columns = [name for name in frame.columns if not name.startswith("_")]
+        frame = frame[[*columns, "_snapshot"]].reset_index(drop=True)
         if table.from_secrets:
             names = frame[table.from_secrets]
             shown = {name: mask_credentials(name, self._mask, free_text=True) for name in names.dropna().unique()}
@@ -161,7 +169,7 @@ def _job_counts(groups: pd.DataFrame, summaries: pd.DataFrame) -> pd.DataFrame:
     is_system = groups["_type"].isin(SYSTEM_TYPES)  # no record has the number of feasible nodes
     desired = groups["Desired"].mask(is_system)
     desired = desired.mask(is_parent | groups["_stopped"].fillna(False), 0)
-    key = ["Namespace", "JobID", "TaskGroup"]
+    key = ["_snapshot", "Namespace", "JobID", "TaskGroup"]
     counts = groups.assign(Desired=desired).merge(summaries.drop_duplicates(key, keep="last"), how="left", on=key)
     return counts.fillna(dict.fromkeys(COUNTS, 0))
 
@@ -211,10 +219,11 @@ def _alloc_resources(
 
 def _node_resources(nodes: pd.DataFrame, *of_allocs: pd.DataFrame, counts_poststart: bool) -> pd.DataFrame:
     allocs = _alloc_resources(*of_allocs, counts_poststart=counts_poststart)
-    by_node = allocs[allocs["HoldsResources"]].groupby("NodeID")
+    by_node = allocs[allocs["HoldsResources"]].groupby(["_snapshot", "NodeID"])
+    keys = pd.MultiIndex.from_frame(nodes[["_snapshot", "NodeID"]])
 
     def of_nodes(amounts: pd.Series[Any]) -> pd.Series[Any]:
-        return amounts.reindex(nodes["NodeID"], fill_value=0).set_axis(nodes.index).astype("Int64")
+        return amounts.reindex(keys, fill_value=0).set_axis(nodes.index).astype("Int64")
 
     nodes["Allocs"] = of_nodes(by_node.size())
     for name in ("CPU", "MemoryMB"):
@@ -262,7 +271,7 @@ def _job_references(
     ]
     columns = ["Namespace", "JobID", "TaskGroup", "Task", "Kind", "Name", "Via"]
     ordered = pd.concat(parts).sort_values("_job", kind="stable")
-    return ordered[columns].astype(STR).drop_duplicates()
+    return ordered[[*columns, "_snapshot"]].astype(dict.fromkeys(columns, STR)).drop_duplicates()
 
 
 def _placement_failures(
@@ -286,20 +295,24 @@ def _placement_failures(
     reasons = pd.concat(parts).dropna(subset="_source")
     blocked = evals[evals["_status"] == "blocked"]
     # In old releases, only the evaluation that created the blocked one has the reasons.
-    source = blocked["EvalID"].where(blocked["EvalID"].isin(reasons["_source"]), blocked["_previous"])
-    rows = blocked.assign(_source=source).merge(reasons, how="left", on="_source")
+    key = ["_snapshot", "_source"]
+    with_reasons = pd.MultiIndex.from_frame(reasons[key])
+    has_reasons = pd.MultiIndex.from_frame(blocked[["_snapshot", "EvalID"]]).isin(with_reasons)
+    source = blocked["EvalID"].where(has_reasons, blocked["_previous"])
+    rows = blocked.assign(_source=source).merge(reasons, how="left", on=key)
     rows = _with_text_columns(
         rows, Kind=rows["Kind"].fillna("unknown"), Reason=rows["Reason"].fillna(rows["_description"])
     )
-    return rows[["EvalID", "Namespace", "JobID", "TaskGroup", "Kind", "Reason", "Nodes"]]
+    return rows[["EvalID", "Namespace", "JobID", "TaskGroup", "Kind", "Reason", "Nodes", "_snapshot"]]
 
 
 # -- the tables
 
-_GROUPS = Selection.of("jobs", _job=NUMBER, Namespace="Namespace", JobID="ID").each("TaskGroups", TaskGroup="Name")
+_JOBS = Selection.of("jobs", _snapshot=SNAPSHOT, _job=NUMBER, Namespace="Namespace", JobID="ID")
+_GROUPS = _JOBS.each("TaskGroups", TaskGroup="Name")
 _TASKS = _GROUPS.each("Tasks", Task="Name")
 _ALLOC_NUMBERS = Selection.of("allocs", _alloc=NUMBER)
-_ALLOCS = _ALLOC_NUMBERS.plus(
+_ALLOCS = _ALLOC_NUMBERS.plus(_snapshot=SNAPSHOT).plus(
     AllocID="ID", Namespace="Namespace", JobID="JobID", TaskGroup="TaskGroup", NodeID="NodeID", NodeName="NodeName"
 )
 _ALLOCS_WITH_STATUS = _ALLOCS.plus(ClientStatus="ClientStatus")
@@ -319,7 +332,7 @@ _NETWORKS = (
     _ALLOC_NUMBERS.each("AllocatedResources.Shared.Networks", Address="IP"),
     _ALLOC_NUMBERS.each("AllocatedResources.Tasks").each("Networks", Address="IP"),
 )
-_FAILED_GROUPS = Selection.of("evals", _source="ID").each("FailedTGAllocs", TaskGroup=KEY)
+_FAILED_GROUPS = Selection.of("evals", _snapshot=SNAPSHOT, _source="ID").each("FailedTGAllocs", TaskGroup=KEY)
 
 FLAT_TABLES: Mapping[str, FlatTable] = {
     "task_groups": FlatTable(
@@ -330,17 +343,14 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
     "job_counts": FlatTable(
         "a task group of a job, with its numbers of allocations",
         (
-            Selection.of(
-                "jobs",
-                Namespace="Namespace",
-                JobID="ID",
+            _JOBS.plus(
                 _type="Type",
                 _stopped="Stop",
                 _periodic="Periodic",
                 _parameterized="ParameterizedJob",
                 _dispatched="Dispatched",
             ).each("TaskGroups", TaskGroup="Name", Desired="Count"),
-            Selection.of("job_summaries", Namespace="Namespace", JobID="JobID").each(
+            Selection.of("job_summaries", _snapshot=SNAPSHOT, Namespace="Namespace", JobID="JobID").each(
                 "Summary", TaskGroup=KEY, **{name: name for name in COUNTS}
             ),
         ),
@@ -413,6 +423,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
         (
             Selection.of(
                 "nodes",
+                _snapshot=SNAPSHOT,
                 NodeID="ID",
                 Name="Name",
                 Datacenter="Datacenter",
@@ -465,6 +476,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
         (
             Selection.of(
                 "evals",
+                _snapshot=SNAPSHOT,
                 EvalID="ID",
                 Namespace="Namespace",
                 JobID="JobID",

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cache
 
 import numpy as np
+import numpy.typing as npt
 import pandas as pd
 import pyarrow as pa
 
+from snapkit._internal.schema.codec import Buffer
 from snapkit._internal.schema.types import BY_BYTE, TYPES
 from snapkit.analysis.sizes.parts import job_field
 from snapkit.errors import SnapshotError
@@ -20,26 +23,27 @@ from snapkit.snapshot.nested_columns import Own, Selection
 from snapkit.snapshot.secrets import masker
 
 #: The tables whose records belong to a job, and the field with its ID.
-JOB_TABLES = {kind.table: field for kind in TYPES if (field := job_field(kind))}
+JOB_TABLES = {kind.table: name for kind in TYPES if (name := job_field(kind))}
 #: The sizes of jobs, for a temporary store. They need two fields of each record, instead of all `JOB_TABLES`.
 JOB_SIZES = "job_sizes"
 BATCH = 20_000  # rows that the store inserts at once
 
 
 def _job_sizes(*tables: pd.DataFrame) -> pd.DataFrame:
-    by_job = pd.concat(tables).groupby(["Namespace", "JobID"], as_index=False)
+    by_job = pd.concat(tables).groupby(["_snapshot", "Namespace", "JobID"], as_index=False)
     return by_job.agg(record_bytes=("Bytes", "sum"), records=("Bytes", "count"))
 
 
 _SIZES = tuple(
-    Selection.of(table, Namespace="Namespace", JobID=field, Bytes=Own.SIZE) for table, field in JOB_TABLES.items()
+    Selection.of(table, _snapshot=Own.SNAPSHOT, Namespace="Namespace", JobID=name, Bytes=Own.SIZE)
+    for table, name in JOB_TABLES.items()
 )
 #: All tables of a store that are computed from records.
 COMPUTED = {**FLAT_TABLES, JOB_SIZES: FlatTable("a job", _SIZES, _job_sizes)}
 
 
 class FlatExtractor:
-    """Receives the records of a state, as `Extractor` does, and returns the rows that the store does not have."""
+    """Receives the records of one or more snapshots, and returns the rows that the store does not have."""
 
     def __init__(self, key: bytes, tables: Iterable[str], known: Mapping[str, Ids]) -> None:
         self._key = key
@@ -49,39 +53,60 @@ class FlatExtractor:
         self._sources: set[str] = set()  # the stored tables that have records
         self._error: SnapshotError | None = None
 
-    def take(self, byte: int, records: Sequence[memoryview]) -> None:
-        """Decode some records of one type. An error is deferred to `finish()`."""
+    def take(self, byte: int, records: Sequence[Buffer], snapshot: int = 0) -> None:
+        """Decode records of one type, from the snapshot with this number. An error is deferred to `finish()`."""
         if byte in BY_BYTE and self._error is None:
             self._sources.add(BY_BYTE[byte].table)
             try:
-                self._reader.take(BY_BYTE[byte].table, records)
+                self._reader.take(BY_BYTE[byte].table, records, snapshot)
             except SnapshotError as error:
                 self._error = error
 
-    def finish(self) -> tuple[dict[str, Ids], dict[str, bytes]]:
-        """Return the IDs of all rows, and the new rows as Arrow streams. Both are by table."""
+    def finish(self, snapshots: int = 1) -> tuple[list[dict[str, Ids]], dict[str, bytes]]:
+        """Return the IDs of each snapshot's rows, and the new rows as Arrow streams. Both are by table."""
         if self._error is not None:
             raise self._error
-        all_ids: dict[str, Ids] = {}
+        all_ids: list[dict[str, Ids]] = [dict.fromkeys(self._tables, np.zeros(0, "u8")) for _ in range(snapshots)]
         streams = {}
         for name, table in self._tables.items():
             if self._sources.isdisjoint(table.sources):  # even without rows, pandas would take tens of milliseconds
-                all_ids[name] = np.zeros(0, "u8")
                 continue
             frame = self._reader.frame(table)
-            ids = _row_ids(frame, self._key)
-            is_new = ~is_in(ids, self._known.get(name))
-            rows = from_frame(frame[is_new].assign(record_id=ids[is_new]))
-            all_ids[name] = np.unique(ids)
+            numbers = np.asarray(frame.pop("_snapshot"), np.int64)
+            ids = _row_ids(frame, numbers, self._key)
+            is_new = ~is_in(ids, self._known.get(name)) & ~pd.Index(ids).duplicated()
+            rows = from_frame(frame[is_new]).append_column("record_id", pa.array(ids[is_new]))
             streams[name] = _to_arrow_stream(rows.cast(row_schema(name)))
+            for number, of_snapshot in enumerate(all_ids):
+                of_snapshot[name] = np.unique(ids[numbers == number])
         return all_ids, streams
 
 
-def _row_ids(frame: pd.DataFrame, key: bytes) -> Ids:
-    """Return a keyed hash of each row. Equal rows are numbered, so that each has its own ID."""
+@dataclass(slots=True)
+class DeferredRecords:
+    """The unmasked records of a small snapshot, whose flat tables are computed later, together with those of others."""
+
+    key: bytes = field(repr=False)
+    tables: frozenset[str]  # the tables to compute
+    size: int = 0  # the bytes of all records
+    _records: list[tuple[int, list[bytes]]] = field(default_factory=list, repr=False)  # with their type byte
+
+    def take(self, byte: int, records: Sequence[memoryview]) -> None:
+        """Keep a copy of some records of one type."""
+        self._records.append((byte, list(map(bytes, records))))
+        self.size += sum(map(len, records))
+
+    def pass_to(self, extractor: FlatExtractor, snapshot: int = 0) -> None:
+        """Give all records to an extractor, as those of the snapshot with this number."""
+        for byte, records in self._records:
+            extractor.take(byte, records, snapshot)
+
+
+def _row_ids(frame: pd.DataFrame, snapshots: npt.NDArray[np.int64], key: bytes) -> Ids:
+    """Return a keyed hash of each row. Equal rows of one snapshot are numbered, so that each has its own ID."""
     hash_key = hashlib.sha256(key).hexdigest()[:16]
     hashes = pd.util.hash_pandas_object(frame, index=False, hash_key=hash_key)
-    occurrences = hashes.groupby(hashes).cumcount()
+    occurrences = hashes.groupby([snapshots, hashes]).cumcount()
     return np.asarray(hashes, np.uint64) + np.asarray(occurrences, np.uint64)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
 
 from snapkit._internal.workers import Workers, run
@@ -18,6 +18,7 @@ from snapkit.investigate.fleet.cluster_grouping import clones_of, parse_names
 from snapkit.investigate.fleet.safeguards import with_generations
 from snapkit.investigate.fleet.schema import StoreMetadata
 from snapkit.investigate.fleet.store import Store, StoreError
+from snapkit.investigate.fleet.store_batch import Batch
 from snapkit.investigate.fleet.store_writer import Writer
 
 MAX_FAILURES = 3  # consecutive storage errors that abort a run
@@ -210,6 +211,7 @@ class Inventory:
         """Verify some files. A writer stores their records of `tables`."""
         clusters = {backup.folder: backup.cluster_id for backup in self.known.backups.values() if backup.cluster_id}
         wanted = {*tables, *self._extra_tables} if writer is not None else ()
+        batch = Batch(writer, self.flat_errors) if writer is not None else None
         done, total = 0, sum(file.size or 0 for file in files)
 
         def report(bytes_read: int, _: int | None) -> None:
@@ -225,13 +227,14 @@ class Inventory:
             verified = None if again else self._current_entry(file)
             stored = self.known.extracted.get(verified.sha256, ()) if verified else ()
             missing = tuple(table for table in wanted if table not in stored)
-            ids = writer.known_ids(cluster_id, missing) if writer is not None else {}
-            on_bytes = report if self._workers == 1 else None  # other processes can't call it
-            return Task(file, self._target, missing, ids, on_bytes, verified)
+            ids = batch.known_ids(cluster_id, missing) if batch is not None else {}
+            if self._workers != 1:  # other processes can't call `report()`, and must not send unmasked records
+                return Task(file, self._target, missing, ids, None, verified)
+            return Task(file, self._target, missing, ids, report, verified, may_defer=True)
 
         failures = 0  # consecutive storage errors
         readings = run(read_backup, map(task, files), failed=unread, workers=self._workers)
-        with closing(readings):  # this stops the worker processes
+        with batch or nullcontext(), closing(readings):  # closing stops the worker processes
             for reading in readings:
                 backup = reading.backup
                 done += backup.size or 0
@@ -242,7 +245,7 @@ class Inventory:
                 if reading.was_deleted:
                     del self.by_path[backup.path]
                     continue
-                self._record(reading, writer)
+                self._record(reading, batch)
                 if backup.cluster_id:
                     clusters[backup.folder] = backup.cluster_id
                 failures = failures + 1 if reading.storage_failed else 0
@@ -257,17 +260,14 @@ class Inventory:
             return None
         return known
 
-    def _record(self, reading: Reading, writer: Writer | None) -> None:
+    def _record(self, reading: Reading, batch: Batch | None) -> None:
         """Keep the verdict on a file that was read, and store its records if there are any."""
         backup = reading.backup
         before = self.known.backups.get(backup.path)
         self.known.backups[backup.path] = _in_generation_of(before, backup)
-        if reading.flat_error:
-            self.flat_errors[backup.path] = reading.flat_error
         has_records = not backup.skipped and backup.verdict != "unread"
-        if writer is not None and has_records:
-            writer.add(reading)
-            writer.save_progress()
+        if batch is not None and has_records:
+            batch.add(reading)
 
     def _keeps_verdict(self, path: str) -> bool:
         """Mark a file as being in an archive storage class. Return whether it was read before it was moved there."""

@@ -185,6 +185,8 @@ class Store:
             with closing(Writer(self.path, directory / FILE, self._key_check)) as writer:
                 was_converted = not path_exists(self.path) and store_migration.convert(self.folder, writer, self.mask)
                 try:
+                    if was_converted:
+                        writer.save_progress()  # or a rollback would undo it
                     yield writer
                 except BaseException:
                     writer.roll_back()

@@ -5,18 +5,18 @@ ones. A span is the half-open range of snapshot numbers, from `first` to `until`
 newest snapshot has it, the span is open: `until` is `FOREVER`. So a record that never changes has one span, for any
 number of snapshots. The top of `investigate/fleet/schema.py` lists all tables.
 
-`add()` adds a snapshot in two steps:
+`add()` adds each snapshot in two steps:
 
 1. `_insert_snapshot()` gives it a number. The spans that cross this number now include it, so it seems to have the
    records that both its neighbours have. The newest snapshot seems to have all those of the one before it.
-2. `_set_ids()` corrects this for each table, with the IDs of the records that it really has.
+2. `_set_ids()` corrects this with the IDs of the records that it really has.
 """
 
 from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
@@ -44,7 +44,7 @@ from snapkit.investigate.fleet.schema import (
     update,
     update_flat_views,
 )
-from snapkit.snapshot.fleet_store_tables import Ids, is_in
+from snapkit.snapshot.fleet_store_tables import CHUNK, Ids, is_in
 
 FOREVER = 2**31 - 1  # `until` of an open span
 PUBLISH_INTERVAL = 60.0  # seconds of work that are lost if the process is killed
@@ -105,9 +105,14 @@ class Writer:
         sync_file(self._copy)
         self._copy.replace(self._path)
 
+    @property
+    def is_publication_due(self) -> bool:
+        """Whether `save_progress()` would publish."""
+        return time.monotonic() - self._published > PUBLISH_INTERVAL
+
     def save_progress(self) -> None:
         """Commit the changes so far, so that they survive a later error. Publish them periodically."""
-        if time.monotonic() - self._published > PUBLISH_INTERVAL:
+        if self.is_publication_due:
             self.publish()
             self.open()
         else:
@@ -119,7 +124,7 @@ class Writer:
         self._uncommitted = 0
 
     def roll_back(self) -> None:
-        """Roll back to the last commit, which discards a partially added snapshot."""
+        """Roll back to the last commit, which discards partially added snapshots."""
         with suppress(Exception):  # a full disk: publish() raises it again
             self.connection.rollback()
             self.connection.begin()
@@ -133,13 +138,15 @@ class Writer:
     def known_ids(self, cluster_id: str, tables: Collection[str]) -> dict[str, Ids]:
         """Return each table's record IDs in a cluster's newest snapshot with that table. The next shares most."""
         rows = self.connection.execute(
-            "SELECT name, series, max(number), max(number) = (SELECT max(number) FROM snapshots WHERE cluster_id = $c) "
-            "FROM snapshots, unnest(tables) AS each(name) WHERE cluster_id = $c GROUP BY name, series",
+            "SELECT list(name), series, last, last = (SELECT max(number) FROM snapshots WHERE cluster_id = $c) FROM ("
+            "SELECT name, series, max(number) AS last FROM snapshots, unnest(tables) AS each(name) "
+            "WHERE cluster_id = $c GROUP BY name, series) GROUP BY series, last",
             {"c": cluster_id},
         ).fetchall()
-        return {
-            table: self._record_ids(_SeriesPosition(*position), table) for table, *position in rows if table in tables
-        }
+        ids: dict[str, Ids] = {}
+        for names, *position in rows:
+            ids |= self._record_ids(_SeriesPosition(*position), [name for name in names if name in tables])
+        return ids
 
     def add_records(self, table: str, rows: pa.Table) -> None:
         """Add those records that are new. No view has them until a snapshot does, so they can be committed before."""
@@ -165,63 +172,72 @@ class Writer:
         self._newest_ids.clear()
         self.known.extracted.update(load(self.connection).extracted)
 
-    def add(self, reading: Reading) -> None:
-        """Add a snapshot with the tables that were read. If the store has the snapshot, add only the tables."""
-        create_computed(self.connection, reading.ids)
-        for table, stream in reading.records.items():
-            for batch in pa.ipc.open_stream(stream):
-                self.add_records(table, pa.Table.from_batches([batch]))
-        sha256, ids = reading.backup.sha256, reading.ids
-        is_new = not self.connection.execute("FROM snapshots WHERE sha256 = ?", [sha256]).fetchall()
-        if is_new:
-            self._insert_snapshot(reading.backup)
-            no_records = dict.fromkeys([*BY_TABLE, *COMPUTED], np.zeros(0, "u8"))
-            ids = no_records | reading.ids  # so that it gets no records of the tables that were not read
+    def add(self, *readings: Reading) -> None:
+        """Add snapshots with the tables that were read. If the store has a snapshot, add only the tables."""
+        create_computed(self.connection, dict.fromkeys(table for reading in readings for table in reading.ids))
+        for table in dict.fromkeys(table for reading in readings for table in reading.records):
+            for rows in _in_chunks(reading.records[table] for reading in readings if table in reading.records):
+                self.add_records(table, rows)
+        extracted: dict[str, frozenset[str]] = {}
+        for reading in readings:
+            sha256 = reading.backup.sha256
+            before = extracted.get(sha256, self.known.extracted.get(sha256))
+            tables = extracted[sha256] = frozenset(reading.ids).union(before or ())
+            if before is None:
+                position = self._insert_snapshot(reading.backup, tables)
+                no_records = dict.fromkeys([*BY_TABLE, *COMPUTED], np.zeros(0, "u8"))  # of tables that were not read
+                self._set_ids(position, no_records | reading.ids, is_new=True)
+            else:
+                self._set_ids(self._update_snapshot(sha256, tables), reading.ids, is_new=False)
+        self.known.extracted.update(extracted)  # only now, because an error rolls all of them back
+
+    def _insert_snapshot(self, backup: Backup, tables: Iterable[str]) -> _SeriesPosition:
+        """Insert a new snapshot by its time, and increment the numbers of the later ones."""
+        execute = self.connection.execute
+        is_earlier = '(coalesce(created, 0), coalesce("index", 0)) <= (?::BIGINT, ?::UBIGINT)'
+        [(series, number, count)] = execute(
+            "SELECT coalesce(max(series), (SELECT max(series) + 1 FROM snapshots), 1), "
+            f"count(*) FILTER ({is_earlier}) + 1, count(*) + 1 FROM snapshots WHERE cluster_id = ?",
+            [backup.created or 0, backup.index or 0, backup.cluster_id],
+        ).fetchall()
+        if number < count:  # With a new snapshot 3, the span 2 to 5 becomes 2 to 6, and 4 to 5 becomes 5 to 6.
+            for table, column, condition in (
+                ("snapshots", "number", "number >= $n"),
+                ("spans", "first", "first >= $n"),
+                ("spans", "until", f"until > $n AND until < {FOREVER}"),
+            ):
+                move = f"UPDATE {table} SET {column} = {column} + 1 WHERE series = $s AND {condition}"
+                execute(move, {"s": series, "n": number})
+        execute(
+            "INSERT INTO snapshots VALUES (?, ?, ?, ?, ?, ?, ?)",
+            [series, number, backup.cluster_id, backup.created, backup.index, backup.sha256, sorted(tables)],
+        )
+        return _SeriesPosition(series, number, is_newest=number == count)
+
+    def _update_snapshot(self, sha256: str, tables: Iterable[str]) -> _SeriesPosition:
+        """Set the tables of a stored snapshot."""
+        self.connection.execute("UPDATE snapshots SET tables = ? WHERE sha256 = ?", [sorted(tables), sha256])
         [row] = self.connection.execute(
             "SELECT series, number, number = (SELECT max(number) FROM snapshots WHERE series = s.series) "
             "FROM snapshots s WHERE sha256 = ?",
             [sha256],
         ).fetchall()
-        position = _SeriesPosition(*row)
-        for table, members in ids.items():
-            self._set_ids(position, table, members)
-        extracted = self.known.extracted.get(sha256, frozenset()) | {*reading.ids}
-        self.known.extracted[sha256] = extracted
-        self.connection.execute("UPDATE snapshots SET tables = ? WHERE sha256 = ?", [sorted(extracted), sha256])
+        return _SeriesPosition(*row)
 
-    def _insert_snapshot(self, backup: Backup) -> None:
-        """Insert a new snapshot by its time, and increment the numbers of the later ones."""
-        execute = self.connection.execute
-        rows = execute("SELECT series FROM snapshots WHERE cluster_id = ?", [backup.cluster_id]).fetchall()
-        [series] = rows[0] if rows else execute("SELECT coalesce(max(series), 0) + 1 FROM snapshots").fetchall()[0]
-        sort_key = [series, backup.created or 0, backup.index or 0]
-        earlier = 'series = ? AND (coalesce(created, 0), coalesce("index", 0)) <= (?::BIGINT, ?::UBIGINT)'
-        [(number,)] = execute(f"SELECT count(*) + 1 FROM snapshots WHERE {earlier}", sort_key).fetchall()
-        # With a new snapshot 3, the span 2 to 5 becomes 2 to 6, and 4 to 5 becomes 5 to 6.
-        for table, column, condition in (
-            ("snapshots", "number", "number >= $n"),
-            ("spans", "first", "first >= $n"),
-            ("spans", "until", f"until > $n AND until < {FOREVER}"),
-        ):
-            move = f"UPDATE {table} SET {column} = {column} + 1 WHERE series = $s AND {condition}"
-            execute(move, {"s": series, "n": number})
-        execute(
-            "INSERT INTO snapshots VALUES (?, ?, ?, ?, ?, ?, [])",
-            [series, number, backup.cluster_id, backup.created, backup.index, backup.sha256],
-        )
-
-    def _record_ids(self, position: _SeriesPosition, table: str) -> Ids:
-        """Return the sorted IDs of a table's records that a snapshot has."""
-        if position.is_newest and (position.series, table) in self._newest_ids:
-            return self._newest_ids[position.series, table]  # which is faster than a query
+    def _record_ids(self, position: _SeriesPosition, tables: list[str]) -> dict[str, Ids]:
+        """Return the sorted IDs of a snapshot's records, for each of some tables."""
+        if not tables or (position.is_newest and all((position.series, table) in self._newest_ids for table in tables)):
+            return {table: self._newest_ids[position.series, table] for table in tables}  # faster than a query
         rows = self.connection.execute(
-            'SELECT record_id FROM spans WHERE series = ? AND "table" = ? AND first <= ? AND until > ? ORDER BY ALL',
-            [position.series, table, position.number, position.number],
+            'SELECT list_position($t, "table") AS place, record_id FROM spans '
+            'WHERE series = $s AND first <= $n AND until > $n AND list_contains($t, "table") ORDER BY ALL',
+            {"t": tables, "s": position.series, "n": position.number},
         ).fetchnumpy()
-        return np.asarray(rows["record_id"], dtype="u8")
+        places, ids = np.asarray(rows["place"]), np.asarray(rows["record_id"], dtype="u8")
+        return {table: ids[places == place] for place, table in enumerate(tables, 1)}
 
-    def _set_ids(self, position: _SeriesPosition, table: str, ids: Ids) -> None:
-        """Update the spans so that a snapshot has exactly these records of a table.
+    def _set_ids(self, position: _SeriesPosition, ids: Mapping[str, Ids], *, is_new: bool) -> None:
+        """Update the spans so that a snapshot has exactly these records of some tables.
 
         | a record that snapshot 3 | its span | becomes |
         | --- | --- | --- |
@@ -231,31 +247,52 @@ class Writer:
         | has | 1 to 3 | 1 to 4 |
         | has, if 3 is the newest | none | 3 to `FOREVER` |
         """
-        before = self._record_ids(position, table)
-        removed, new = before[~is_in(before, ids)], ids[~is_in(ids, before)]
-        values = {"s": position.series, "t": table, "n": position.number}
-        if len(removed):
-            rows = pa.table({"record_id": removed})
-            matching = 'series = $s AND "table" = $t AND first <= $n AND until > $n AND record_id IN (FROM new)'
+        before = self._record_ids(position, list(ids))
+        values = {"s": position.series, "n": position.number}
+        same_record = 'series = $s AND "table" = new.name AND record_id = new.id'
+        if removed := _difference(before, ids):
+            matching = f"{same_record} AND first <= $n AND until > $n"
             if not position.is_newest:  # first copy the part after this snapshot: 4 to 5
-                later = (
-                    f'SELECT series, "table", record_id, $n + 1, until FROM spans WHERE {matching} AND until > $n + 1'
-                )
-                run_with(self.connection, rows, f"INSERT INTO spans {later}", values)
-            run_with(self.connection, rows, f"UPDATE spans SET until = $n WHERE {matching}", values)
-        if len(new):
-            rows = pa.table({"record_id": new})
+                later = f"SELECT series, name, id, $n + 1, until FROM spans, new WHERE {matching} AND until > $n + 1"
+                run_with(self.connection, removed, f"INSERT INTO spans {later}", values)
+            run_with(self.connection, removed, f"UPDATE spans SET until = $n FROM new WHERE {matching}", values)
+        if new := _difference(ids, before):
             values["u"] = FOREVER if position.is_newest else position.number + 1
-            # Without extending spans, a table that is extracted later would get a span per record and snapshot.
-            adjacent = 'series = $s AND "table" = $t AND first < $n AND until = $n'
-            unseen = f"record_id NOT IN (SELECT record_id FROM spans WHERE {adjacent})"
-            for statement in (
-                f"INSERT INTO spans SELECT $s, $t, record_id, $n, $u FROM new WHERE {unseen}",
-                f"UPDATE spans SET until = $u WHERE {adjacent} AND record_id IN (FROM new)",
-            ):
-                run_with(self.connection, rows, statement, values)
+            insert = "INSERT INTO spans SELECT $s, name, id, $n, $u FROM new"
+            if is_new and position.is_newest:  # none of these records has a span that ends here
+                run_with(self.connection, new, insert, values)
+            else:  # Without extending spans, a table that is extracted later would get a span per record and snapshot.
+                adjacent = f"{same_record} AND first < $n AND until = $n"
+                run_with(self.connection, new, f"{insert} WHERE NOT EXISTS (FROM spans WHERE {adjacent})", values)
+                run_with(self.connection, new, f"UPDATE spans SET until = $u FROM new WHERE {adjacent}", values)
         if position.is_newest:
-            self._newest_ids[position.series, table] = ids
+            self._newest_ids |= {(position.series, table): members for table, members in ids.items()}
+
+
+def _difference(ids: Mapping[str, Ids], others: Mapping[str, Ids]) -> pa.Table:
+    """Return the IDs that `others` lacks, with the names of their tables."""
+    parts = [members[~is_in(members, others[table])] for table, members in ids.items()]
+    tables = np.repeat(np.arange(len(parts), dtype="i2"), [len(part) for part in parts])
+    names = pa.DictionaryArray.from_arrays(tables, pa.array(list(ids), pa.string()))
+    return pa.table({"name": names, "id": np.concatenate([np.zeros(0, "u8"), *parts])})
+
+
+def _in_chunks(streams: Iterable[bytes]) -> Iterator[pa.Table]:
+    """Yield the records of some Arrow streams in tables of about `CHUNK` bytes. No table has a record twice."""
+    parts: list[pa.RecordBatch] = []
+    seen: Ids = np.zeros(0, "u8")
+    size = 0
+    for stream in streams:
+        for part in pa.ipc.open_stream(stream):
+            ids = part["record_id"].to_numpy()
+            is_repeated = is_in(ids, seen)
+            parts.append(part.filter(~is_repeated) if is_repeated.any() else part)
+            seen, size = np.union1d(seen, ids), size + part.nbytes
+            if size >= CHUNK:
+                yield pa.Table.from_batches(parts)
+                parts, seen, size = [], np.zeros(0, "u8"), 0
+    if parts:
+        yield pa.Table.from_batches(parts)
 
 
 class _SeriesPosition(NamedTuple):
