@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 import snapkit
-from snapkit.analysis.records.one_cluster import backups_of_one_cluster
+from snapkit.analysis.records.one_cluster import list_one_cluster
 from snapkit.archive.io.globbing import matching_paths
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, START, THERE, made, written
@@ -99,6 +99,6 @@ def test_an_old_backup_of_another_cluster_is_refused(tmp_path):
     paths.append(written(tmp_path, "prod-0.snap", made(HERE, START, servers="b")))
     written(tmp_path, "stage.snap", made(THERE, START, servers="x"))
     with pytest.raises(snapkit.SnapshotError, match="different clusters") as refusal:
-        backups_of_one_cluster(str(tmp_path))
+        list_one_cluster([str(tmp_path)])
     assert "backups = " in refusal.value.advice
-    assert [file.path for file in backups_of_one_cluster(f"{tmp_path}/prod-*").backups] == list(map(str, paths))
+    assert [backup.name for backup in list_one_cluster([f"{tmp_path}/prod-*"]).backups] == list(map(str, paths[::-1]))

@@ -1,9 +1,11 @@
 """One listing puts backups in order, and an unreadable file stops the choice of the newest only if it may be newer."""
 
+import gzip
 import json
 import os
 import random
 import re
+import zlib
 from collections import Counter
 from datetime import UTC, datetime, timedelta
 
@@ -17,8 +19,11 @@ from snapkit.archive.io.file_listing import Location
 from snapkit.archive.path_expansion import backups_of, backups_to_verify, files_of
 from snapkit.errors import SnapshotError
 from snapkit.restore.newest_backup_of_cluster import ClusterBackups
+from snapkit.runbooks.engine.backup_listing import backups_to_try
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, START, made, written
+from tests.support.packed_backups import CONSUL
+from tests.support import forge
 
 
 def night(number):
@@ -58,7 +63,7 @@ def test_the_order_does_not_depend_on_names_or_modification_times(seed, tmp_path
     assert [backup.source for backup in list_backups(shuffled).backups] == files
     assert [backup.source for backup in list_named(shuffled)] == files
     assert files_of(str(tmp_path), None) == files_of(str(tmp_path / "*.snap"), None) == files
-    assert [file.address for file in backups_to_verify(str(tmp_path), None)] == files
+    assert [backup.source for backup in backups_to_verify(str(tmp_path), None)] == files
     metas = {backup.source: backup.header.meta for backup in list_named(files)}
     assert oldest_first(shuffled, lambda file: Dated(file, metas[file])) == files
 
@@ -144,3 +149,24 @@ def test_recover_takes_no_backup_that_is_older_than_an_unreadable_one(tmp_path):
     assert (backups.files, backups.ignored, backups.doubt_about(last)) == ([last, first], 0, "")
     with pytest.raises(SnapshotError, match=r"20200102\.snap"):
         backups.doubt_about(first)
+
+
+def test_a_runbook_names_an_unreadable_backup_that_is_older_only_by_its_modification_time(tmp_path):
+    good, empty, notes = written(tmp_path, "1.snap", night(1)), written(tmp_path, "2.snap", b""), []
+    os.utime(empty, (0, 0))
+    assert backups_to_try(str(tmp_path), None, notes.append)[0].source == str(good)
+    assert notes == [f"Unreadable, and older only by the modification time: {empty}."]
+
+
+def test_a_backup_that_is_damaged_just_behind_its_header_keeps_its_time(tmp_path):
+    state = random.Random(0).randbytes(4000)
+    tar = gzip.decompress(forge.archive(state, forge.meta_json(len(state), ID="2-100-1000", Index=100)))
+    packer = zlib.compressobj(wbits=31)
+    data = packer.compress(tar[:4096]) + packer.flush(zlib.Z_FULL_FLUSH) + b"\xff" * 100
+    files = [str(written(tmp_path, "b.snap", data)), str(written(tmp_path, "a.snap", night(1)))]
+    assert [(backup.source, backup.index) for backup in list_named(files)] == [(files[0], 100), (files[1], 100)]
+
+
+def test_a_snapshot_of_consul_that_a_pattern_matches_does_not_stop_a_recovery(tmp_path):
+    nomad, _ = written(tmp_path, "nomad.snap", night(1)), written(tmp_path, "consul.snap", CONSUL)
+    assert ClusterBackups(backups_of(str(tmp_path / "*.snap"), None), None, None).files == [str(nomad)]

@@ -13,8 +13,7 @@ A file that the user names, or that a pattern matches, is a backup. In a directo
 A failed save can have any suffix. So the last three kinds are also backups if only a date or a number tells their
 path from that of a backup.
 
-`find_backups()` returns all of these, for those who verify files. `choose_backups()` leaves out the copies that snapkit
-wrote, for those who use a backup as the state of a cluster.
+`find_backups()` returns all of these, in no order. `listing.py` sorts them, and leaves out the copies.
 """
 
 from __future__ import annotations
@@ -22,24 +21,18 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NamedTuple
 
-from snapkit._internal.frozen_states import Save, outdated_paths
-from snapkit._internal.future_backups import corrected_times
 from snapkit._internal.remedies import remedy
 from snapkit._internal.shortening import listed_names
-from snapkit._internal.time_units import SECOND
 from snapkit.archive.backup_name_patterns import series_of, shape_of
-from snapkit.archive.copy_marks import SAFETY, kind_of_copy, without_copies
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.archive.discovery.backups_deep_in_tar_zip import search_bundle
 from snapkit.archive.discovery.unreadable_files import SNAPSHOT_SUFFIX, BackupNames
 from snapkit.archive.io import age_encryption
-from snapkit.archive.io.file_listing import BackupAccess, Location, is_named, list_files
-from snapkit.archive.model import BLOCK, STATE, created_milliseconds, created_time
+from snapkit.archive.io.file_listing import BackupAccess, Location, list_files
+from snapkit.archive.model import BLOCK, STATE
 from snapkit.archive.raft_snapshots import newest_copy
 from snapkit.archive.safety_snapshots import safety_snapshots
 from snapkit.archive.wrappers.not_a_snapshot import foreign_encryption
@@ -47,7 +40,6 @@ from snapkit.archive.wrappers.sniffing import Header, sniff
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 
 PARALLEL_REQUESTS = 16
-_TIME_OF_FETCH = re.compile(r"-(\d{8}T\d{6})Z-[^/]*$")
 #: Nomad, browsers and other tools rename such a file when it is complete.
 UNFINISHED = (
     *(".tmp", ".temp", ".part", ".partial", ".filepart"),
@@ -62,7 +54,6 @@ class Found:
     backups: list[Location]
     headers: dict[str, Header]  # by path, of the files that were sniffed
     others: list[Location]
-    copies: dict[str, str] = field(default_factory=dict)  # what `choose_backups()` left out: a file's name -> its kind
 
     @property
     def by_content(self) -> frozenset[str]:
@@ -109,14 +100,6 @@ class Found:
             )
         return text
 
-    @property
-    def copies_note(self) -> str:
-        """A sentence about the copies that were left out. Empty if there are none."""
-        if not self.copies:
-            return ""
-        names = [f"{name} ({kind})" for name, kind in self.copies.items()]
-        return f"Not counted as backups: {listed_names(names)}."
-
     def with_all_headers(self) -> Found:
         """Return the result with the headers of the files that the user named too."""
         missing = [file for file in self.backups if file.path not in self.headers]
@@ -136,45 +119,6 @@ class Found:
         """Return the paths of the backups that a journal names as a safety snapshot."""
         journals = [file for file in self.others if self.headers[file.path].kind == "journal"]
         return safety_snapshots(self.backups, journals)
-
-    def saves(self, files: Sequence[Location]) -> list[Save]:
-        """Return which state each file has, if its header shows that."""
-        return saves_of({file.path: self.headers[file.path].meta for file in files})
-
-    def newest_first(self, files: Sequence[Location]) -> list[Location]:
-        """Sort backups by their time, and then by their index. One that is misdated gets the place of its index."""
-        corrected = corrected_times(self.saves(files))
-
-        def sort_key(file: Location) -> tuple[float, int]:
-            milliseconds = corrected.get(file.path) or self.time_of(file).timestamp() * 1000
-            return milliseconds, self.headers[file.path].meta.get("Index", 0)
-
-        return sorted(files, key=sort_key, reverse=True)
-
-    def time_of(self, file: Location) -> datetime:
-        """Return when a backup was taken. Without a header, the time in its name, or else when it was modified."""
-        taken = created_time(str(self.headers[file.path].meta.get("ID", "")))
-        if taken is None and (named := _TIME_OF_FETCH.search(file.path)):  # A copy has a new modification time.
-            with suppress(ValueError):
-                taken = datetime.fromisoformat(f"{named[1]}.999Z")  # In doubt, it is the newer one.
-        return taken or datetime.fromtimestamp((file.modified or 0) / SECOND, UTC)
-
-
-def saves_of(metas: Mapping[str, Mapping[str, Any]]) -> list[Save]:
-    """Return which state each file has, if its meta.json shows that. `metas` has these by path."""
-    saves = []
-    for path, meta in metas.items():
-        time = created_milliseconds(str(meta.get("ID", "")))
-        servers = frozenset(str(server.get("ID")) for server in meta.get("Configuration", {}).get("Servers") or ())
-        if time and meta.get("Index"):
-            saves.append(Save(path, servers, time, meta["Index"], meta.get("Term")))
-    return saves
-
-
-def sort_times(metas: Mapping[str, Mapping[str, Any]]) -> dict[str, int]:
-    """Return the milliseconds by which backups are sorted, given their meta.json by path. 0 if there is no time."""
-    times = {path: created_milliseconds(str(meta.get("ID", ""))) for path, meta in metas.items()}
-    return times | corrected_times(saves_of(metas))
 
 
 def why_not_checked(file: Location) -> str:
@@ -233,51 +177,6 @@ def find_backups(
     return Found(
         [file for file in files if file.path in backups], headers, [file for file in files if file.path not in backups]
     )
-
-
-class _Candidate(NamedTuple):
-    path: str
-    copy: str
-    cluster_id: str = ""  # a header lacks it
-
-
-def choose_backups(sources: Sequence[str], access: BackupAccess, *, recursive: bool = True) -> Found:
-    """Return the backups in some sources without the copies, unless a copy is named or there is no original.
-
-    A backup that repeats a frozen state after a newer state was saved counts as a copy.
-    """
-    found = find_backups(sources, access, recursive=recursive).with_all_headers()
-    safety = found.safety_snapshots()
-    candidates = []
-    for file in found.backups:
-        header = found.headers[file.path]
-        if header.kind != "foreign":  # a pattern can match a snapshot of Consul, which is no original
-            kind = SAFETY if file.path in safety else kind_of_copy(header.meta)
-            candidates.append(_Candidate(file.path, kind))
-    left_out = {candidate.path: candidate.copy for candidate in candidates}
-    for candidate in without_copies(candidates):
-        del left_out[candidate.path]
-    counting = [file for file in found.backups if file.path not in left_out]
-    left_out |= dict.fromkeys(outdated_paths(found.saves(counting)), "frozen at an older state")
-
-    backups = []
-    copies = {}
-    for file in found.backups:
-        if file.path in left_out and not is_named(file.path, sources):
-            copies[file.file] = left_out[file.path]
-        else:
-            backups.append(file)
-    return replace(found, backups=backups, copies=copies)
-
-
-def backups_in(folder: Path, *, with_copies: bool = False) -> list[Path]:
-    """Return the backups in a local directory, without those of its subdirectories. None if it can't be listed."""
-    search = find_backups if with_copies else choose_backups
-    try:
-        found = search([str(folder)], BackupAccess(b""), recursive=False)
-    except SourceError:
-        return []
-    return sorted(Path(file.address) for file in found.backups)
 
 
 def is_server_directory(folder: Path) -> bool:

@@ -27,22 +27,31 @@ def pass_over(backups: Sequence[ListedBackup], chosen: ListedBackup) -> None:
     """Name the unreadable backups of a listing in the note "Not read:". Raise if one may be newer than `chosen`."""
     require_older(backups, chosen)
     with source_notes() as notes:
-        for backup in backups:
-            if not backup.is_readable:
-                notes.mark_read([backup.name])  # so that no other note names it
-                notes.add_part(f"{backup.name} (older by its name)", why_not_read(backup.location, backup.header))
+        for backup in _unreadable(backups):
+            notes.mark_read([backup.name])  # so that no other note names it
+            notes.add_part(f"{backup.name} (older by its name)", why_not_read(backup.location, backup.header))
 
 
 def require_older(backups: Sequence[ListedBackup], chosen: ListedBackup) -> None:
-    """Raise unless the name of each unreadable backup shows that it is older. A modification time proves nothing."""
+    """Raise if an unreadable backup of a listing may be newer than `chosen`."""
+    if doubtful := possibly_newer(backups, chosen):
+        _refuse(doubtful[-1])
+
+
+def possibly_newer(backups: Sequence[ListedBackup], chosen: ListedBackup) -> list[ListedBackup]:
+    """Return the unreadable backups whose names don't show that they are older. A modification time proves nothing."""
     up_to_chosen = backups[: backups.index(chosen) + 1]
     last_date = max(_date_in_name(backup) for backup in up_to_chosen if backup.is_readable)
-    for backup in reversed(backups):
-        if backup.is_readable:
-            continue
-        is_older = backup in up_to_chosen if time_in_name(backup.name) else "" < _date_in_name(backup) < last_date
-        if not is_older:
-            _refuse(backup)
+
+    def is_older(backup: ListedBackup) -> bool:
+        return backup in up_to_chosen if time_in_name(backup.name) else "" < _date_in_name(backup) < last_date
+
+    return [backup for backup in _unreadable(backups) if not is_older(backup)]
+
+
+def _unreadable(backups: Sequence[ListedBackup]) -> list[ListedBackup]:
+    """Return those without a header, except the snapshots of Consul and Vault, which a pattern can match."""
+    return [backup for backup in backups if not backup.is_readable and backup.header.kind != "foreign"]
 
 
 def _date_in_name(backup: ListedBackup) -> str:
