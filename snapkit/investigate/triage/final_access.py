@@ -24,7 +24,6 @@ from snapkit.investigate.triage.acl_records import as_role, as_token
 from snapkit.investigate.triage.action_index import ClusterActions
 from snapkit.investigate.triage.permission_indicators import Permission, acl_of
 
-MAX_EARLIER = 50  # writes of an object that are searched for the removal of an access
 #: The fields by which an object is recognized if it is created again with a new ID.
 _IDENTITY = {"acl_roles": ("Name",), "acl_binding_rules": ("AuthMethod", "BindType", "BindName")}
 #: The settings of an auth method that accept any value if they are empty.
@@ -116,7 +115,7 @@ class LastingAccess:
             earlier = [deletion] if deletion is not None and deletion.between[1] <= write.between[0] else []
         else:
             history = self._cluster.history.get((write.table, write.key), ())
-            earlier = [each for each in history if each.latest_index < write.latest_index][-MAX_EARLIER:]
+            earlier = [each for each in history if each.latest_index < write.latest_index]
         lasting = self._lasting_gains(write, write.before, write.after) if earlier else []
         if not lasting:
             return None

@@ -46,16 +46,19 @@ class ProviderComparison:
     def _provider_suspects(self, providers: Sequence[JobKey], provided: str) -> Iterator[SuspectChange]:
         """Yield the causes of the outages of the jobs that provide something."""
         outage = self._outage
-        if len(outage.dependents) >= MAX_HOPS:
-            return
         others = [key for key in providers if key not in outage.dependents]
         seen = {key: observe(outage.series.latest, key) for key in others}
         down = [key for key in others if seen[key].works is False]
-        for key in down[:MAX_PROVIDERS]:
+        limit = MAX_PROVIDERS if len(outage.dependents) < MAX_HOPS else 0
+        outage.unexamined_providers.update(down[limit:])
+        for key in down[:limit]:
             state = predicate(seen[key].health.label)
             link = f"Job {outage.name} uses {provided} from job {job_name(key)}, which {state}."
             outage.down_providers[key] = link
-            for suspect in self._explain(Outage(outage.series, key, [*outage.dependents, outage.key])):
+            provider = Outage(outage.series, key, [*outage.dependents, outage.key])
+            suspects = self._explain(provider)
+            outage.unexamined_providers |= provider.unexamined_providers
+            for suspect in suspects:
                 if suspect.rank < Rank.LATE:
                     step = None if suspect.action.table == "jobs" else suspect.step
                     yield suspect._replace(links=[link, *suspect.links], step=step)
@@ -80,7 +83,7 @@ class ProviderComparison:
                         yield SuspectChange(edit.action, rank if is_withdrawn else Rank.UNUSUAL, [link])
             # A task that started well while a provider was down does not need it.
             started = max((each.started for each in outage.successes if each.task == task), default=0)
-            needed = [key for key in failed[:MAX_PROVIDERS] if Outage(outage.series, key).first_bad.time >= started]
+            needed = [key for key in failed if Outage(outage.series, key).first_bad.time >= started]
             for suspect in self._provider_suspects(needed, f'the service "{name}"'):
                 if outage.has_worked and outage.precedes(suspect.action, failure):
                     yield suspect._replace(rank=max(rank, min(suspect.rank, Rank.UNUSUAL)))

@@ -347,3 +347,11 @@ def test_a_csi_volume_has_the_health_of_its_plugin(plugin, is_schedulable):
         assert snapshot.arrow("csi_volumes")["Schedulable"].to_pylist() == [is_schedulable]
         [exported] = snapshot.arrow_batches("csi_volumes")
         assert exported["Schedulable"].to_pylist() == [is_schedulable]
+
+
+def test_many_faults_of_one_kind_do_not_hide_another():
+    allocs = [failed(number, events=[EXIT | {"ExitCode": number + 1}]) for number in range(7)]
+    allocs.append(failed(7, events=pull("not found")))
+    found = health_of(jobs=[job(TaskGroups=[{"Name": "app", "Count": 8}])], allocs=allocs)
+    assert len(found.faults) == 6
+    assert len({fault.kind for fault in found.faults}) == 2

@@ -414,3 +414,27 @@ def test_a_long_difference_is_kept():
     cluster.release(Env={name: "2"})
     cluster.run(EXIT)
     assert name in cluster.why().cause.difference
+
+
+def _reads(name):
+    return {"Templates": [{"EmbeddedTmpl": f'{{{{ range nomadService "{name}" }}}}{{{{ end }}}}'}]}
+
+
+@pytest.mark.parametrize(
+    "providers",
+    [
+        [("a", "db", ""), ("b", "db", ""), ("c", "db", ""), ("last", "db", "")],
+        [("a", "db", "b"), ("b", "b", "c"), ("c", "c", "last"), ("last", "last", "")],
+    ],
+    ids=["side by side", "in a chain"],
+)
+def test_a_provider_beyond_the_limits_of_the_search_is_named(providers):
+    cluster = Cluster(**_reads("db"))
+    for name, provided, needed in providers:
+        task = {"Name": "app", "Services": [{"Name": provided}]} | (_reads(needed) if needed else {})
+        cluster.others.append(other_job(cluster, name, task))
+    cluster.run(EXIT)
+    failed = cluster.allocs[0] | {"TaskGroup": "g"}
+    for job in cluster.others:
+        cluster.allocs.append(failed | {"ID": job["ID"], "JobID": job["ID"], "Name": f"{job['ID']}.g[0]", "Job": job})
+    assert "were not examined: default/last." in " ".join(cluster.why().caveats)

@@ -77,3 +77,9 @@ def test_a_named_volume_is_refused_with_a_way_forward(table, field):
 def test_a_volume_whose_request_fails_is_unchecked(kind, monkeypatch):
     fail_requests(monkeypatch, "GET .*")
     assert "could not be checked" in note_of(Client("http://127.0.0.1:1"), kind, "gone")
+
+
+def test_volumes_that_were_not_looked_up_get_a_note():
+    assert "host volume gone[0]" in note_of(Volumes(), "host", "gone", per_alloc=True, count=101)
+    assert "and 96 more" in note_of(Volumes(), "host", "gone", per_alloc=True, count=101)
+    assert "Only the volumes of the first 1,000" in note_of(Volumes(), "host", "gone", per_alloc=True, count=1_001)
