@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any
+
+import msgspec
 
 from snapkit._internal.schema.credentials import MASKED
 
@@ -18,5 +19,9 @@ def refuse_masked_job(table: str, record: Any) -> None:
     if table not in ("jobs", "job_versions", "allocs") or not isinstance(record, dict):
         return
     job = record.get("Job") if table == "allocs" else record
-    if isinstance(job, dict) and "ID" in job and "TaskGroups" in job and MASKED.search(json.dumps(job)):
+    if isinstance(job, dict) and "ID" in job and "TaskGroups" in job and _has_masks(job):
         job[REFUSED_FIELD] = _REASON
+
+
+def _has_masks(value: Any) -> bool:
+    return MASKED.search(msgspec.json.encode(value).decode()) is not None  # `json` takes several times as long

@@ -71,7 +71,7 @@ class Step:
 @cache
 def thursday(table: str, *key: str) -> Any:
     with snapkit.open(path_of("v2.0.5/thursday")) as snap:
-        return snap.get(table, *key, reveal=True)
+        return snap._stored(table, *key)
 
 
 def changed(job: Any, **values: Any) -> Any:
@@ -385,7 +385,7 @@ def archive_of(session: requests.Session, address: str, root: str) -> bytes:
 
 def records(archive: bytes) -> dict[tuple[str, tuple[Any, ...]], Any]:
     with snapkit.open(archive) as snap:
-        return {(t, key): snap.get(t, *key, reveal=True) for t in TABLES for key in snap.records(t)}
+        return {(t, key): snap._stored(t, *key) for t in TABLES for key in snap.records(t)}
 
 
 @pytest.mark.nomad
@@ -535,7 +535,7 @@ def test_the_variables_of_a_job_file_keep_special_characters() -> None:
         stored = ask("GET", f"{url}/submission?namespace=payments&version={version}").json()
         assert stored["VariableFlags"] == flags
         with snapkit.Client(cluster.address, token=cluster.token).snapshot() as after:
-            record = after.get("job_submissions", "payments", "payments", version, reveal=True)
+            record = after._stored("job_submissions", "payments", "payments", version)
             assert record["VariableFlags"] == {"greeting": "good+day%2C+100%25+%2B+1%0A"}  # like Go's url.QueryEscape
             (recovered,) = api_objects(after, [("jobs", "payments", "payments")])
     assert recovered.submission is not None

@@ -178,14 +178,14 @@ def differences(ours: Any, theirs: Any, path: str) -> Iterator[str]:
 
 @pytest.mark.parametrize("archive", with_oracle("state"))
 @pytest.mark.parametrize("kind", IN_STATE)
-def test_get_returns_nomad_s_json(archive: str, kind: str, opened: Open) -> None:
+def test_a_stored_record_is_nomad_s_json(archive: str, kind: str, opened: Open) -> None:
     table = IN_STATE[kind]
     found = []
     for theirs in oracle(archive, "state").get(kind) or []:
         key = [theirs[field] for field in BY_TABLE[table].key]
         if table == "indexes" and theirs["Value"] == ADDED_ON_RESTORE.get(theirs["Key"]):
             continue
-        ours = opened(archive).get(table, *key, reveal=True)
+        ours = opened(archive)._stored(table, *key)
         assert json.loads(json.dumps(ours)) == ours, "Python's json module takes it as it is"
         found += list(differences(ours, theirs, table))
     assert found == []

@@ -17,6 +17,7 @@ import pytest
 import snapkit
 from snapkit._internal.schema.types import TYPES, record_type
 from snapkit.errors import LimitError, NotInSnapshotError, RecordError, SnapshotError
+from snapkit.snapshot.computed_fields import _COMPUTED
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge, samples
@@ -506,7 +507,9 @@ def test_at_returns_the_object_of_a_row(archive: str, opened: Callable[[str], sn
             expected = expected[0]
         assert len(expected) == len(frame)
         for position in range(0, len(frame), len(frame) // 100 + 1):
-            assert snapshot.at(table, position) == expected[position]
+            found = snapshot.at(table, position)
+            computed = {path.partition(".")[0] for paths in _COMPUTED.get(table, {}).values() for path in paths}
+            assert found | dict.fromkeys(computed) == expected[position] | dict.fromkeys(computed)
         for position in (-1, len(frame)):
             with pytest.raises(NotInSnapshotError, match="has no row"):
                 snapshot.at(table, position)

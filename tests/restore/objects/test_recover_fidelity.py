@@ -55,7 +55,7 @@ def converted(table: str, release: str, **more: Any) -> tuple[dict[str, Any], Ap
         record |= {"ParentID": "", "Dispatched": False}
     key = ["text-x"] * len(BY_TABLE[table].key)
     with snapkit.open(samples.archive({table: [record]})) as snap:
-        return snap.get(table, *key, reveal=True), api_objects(snap, [(table, *key)])[0]
+        return snap._stored(table, *key), api_objects(snap, [(table, *key)])[0]
 
 
 @pytest.mark.parametrize("release", releases())
