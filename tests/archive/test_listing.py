@@ -22,8 +22,8 @@ from snapkit.restore.newest_backup_of_cluster import ClusterBackups
 from snapkit.runbooks.engine.backup_listing import backups_to_try
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, START, made, written
-from tests.support.packed_backups import CONSUL
 from tests.support import forge
+from tests.support.packed_backups import CONSUL
 
 
 def night(number):

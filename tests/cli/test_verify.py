@@ -180,6 +180,7 @@ def test_patterns_are_expanded_and_each_file_is_checked_once(
     (tmp_path / "deep" / "er").mkdir(parents=True)
     for name in ("b.snap", "a.snap", ".hidden.snap", "[x].snap", "x.snap", "deep/c.snap", "deep/er/d.snap", "a.txt"):
         (tmp_path / name).touch()
+        os.utime(tmp_path / name, (0, 0))  # A directory's files without a header are in the order of this time.
 
     def sources(*patterns: object) -> list[str]:
         made.clear()
@@ -223,7 +224,7 @@ def test_a_rare_warning_stands_out_from_one_that_all_files_have(public_path: Pat
         Path(shutil.copyfile(sample, public_path / f"{night}.snap")).chmod(0o644)
     ran = run("verify", public_path)
     assert (ran.status, ran.err) == (0, "")
-    first, old, last, common, *rare, total = ran.out.replace(f"{public_path}/", "").splitlines()
+    first, last, old, common, *rare, total = ran.out.replace(f"{public_path}/", "").splitlines()
     assert (first, last, total) == ("0.snap: OK; 1 warning", "2.snap: OK; 1 warning", "3 files: 3 OK")
     assert old == "1.snap: OK; 3 warnings (warning: refs.identity-key, refs.variable-key)"
     assert common.startswith("warning: archive.mode: in 3 files, such as 0.snap: ")
