@@ -32,6 +32,7 @@ from snapkit.jupyter.base_browser import is_recoverable
 from snapkit.jupyter.record_summary import Section, Summaries
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.conditions import comparison_of
+from snapkit.snapshot.masked_jobs import REFUSED_FIELD
 
 MAX_LENGTH = 4_000  # characters of one value
 MAX_CHILDREN = 500  # shown entries of one list or map
@@ -98,6 +99,9 @@ class RecordReader:
             trail: The records whose links led to this one.
         """
         value = self._snapshot.at(record.table, record.position, reveal=self._reveal)
+        for job in (value, value.get("Job")):
+            if isinstance(job, dict) and isinstance(job.get(REFUSED_FIELD), str):  # Nobody can submit a tree.
+                del job[REFUSED_FIELD]
         related_tables = []
         for relation in related(record.table, record.key, self.counts):
             count = self._count(relation)
@@ -215,6 +219,8 @@ def related(table: str, key: tuple[str, ...], tables: Collection[str]) -> Iterat
         others.append(table)  # such as the jobs that a periodic job started
     for other in others:
         field = BY_TABLE[other].belongs_to.get(owner)
+        if field == "Roles":  # This column has the names.
+            field = "Roles.ID"
         if field is not None:
             names = ("Namespace", field)[-len(owner_key) :]  # some keys have no namespace
             yield Related(other, dict(zip(names, owner_key, strict=True)))
