@@ -38,7 +38,7 @@ from snapkit._internal.schema.types import ANY, Field, RecordType, Type, fields
 from snapkit._internal.time_units import SECOND
 from snapkit.errors import LimitError, RecordError
 
-BATCH = 512  # records that are split at once, while they are in the CPU cache
+BATCH = 128  # records that are split at once, while they are in the CPU cache
 BATCH_BYTES = 4 << 20  # bytes of records in one batch of an export
 MAX_FIELDS = 1_000  # fields of one table; Nomad's widest record has about 40
 MAX_CACHED_JSON = 1_000  # distinct nested values of a column whose JSON is cached
@@ -98,7 +98,8 @@ class Rows:
         remaining = iter(records)
         while batch := list(islice(remaining, BATCH)):
             rows = split_maps(batch)
-            for name in dict.fromkeys(chain.from_iterable(rows)):
+            has_new_names = not names.keys() >= set().union(*rows)  # a set is faster, but has no order
+            for name in dict.fromkeys(chain.from_iterable(rows)) if has_new_names else ():
                 if name not in names:
                     names[name] = None
                     if keep(name):
@@ -275,8 +276,8 @@ def _mask_credentials(texts: pa.Array, mask: Mask, free_text: bool) -> pa.Array:
     """Mask the credentials in a string column. Most columns have none, and only a few distinct candidates."""
     if mask is None:
         return texts
-    candidates = texts if free_text else texts.filter(pc.match_substring_regex(texts, HINT))
-    distinct = candidates.unique().drop_null().to_pylist()
+    unique = texts.unique().drop_null()
+    distinct = (unique if free_text else unique.filter(pc.match_substring_regex(unique, HINT))).to_pylist()
     masked = {old: new for old in distinct if (new := mask_credentials(old, mask, free_text=free_text)) != old}
     if not masked:
         return texts
