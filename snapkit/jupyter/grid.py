@@ -133,8 +133,15 @@ class Grid:
         self._update_positions()
         self._send_view()
 
+    @property
+    def is_filter_secret(self) -> bool:
+        """Whether the user may have typed a masked value. Then no notebook and no case file may store the filter."""
+        return bool(self._filter) and any(column.is_quoted_by(self._filter) for column in self._columns)
+
     def filter_html(self) -> str:
         """Return the filter as the end of a sentence. Empty if there is none."""
+        if self.is_filter_secret:
+            return ", filtered by a masked column"
         if self._filter:
             return f", filtered by <code>{escaped(shorten(self._filter))}</code>"
         return ""

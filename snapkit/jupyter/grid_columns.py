@@ -135,9 +135,14 @@ class Column:
 
     def _has_word(self, value: Any, word: str) -> bool:
         text = text_of(value) if names_mask(word) else _without_mask_digits(value)
-        if word.casefold() in text.casefold():
-            return True
-        return self.is_masked and any(isinstance(item, Masked) and item == word for item in items_of(value))
+        return word.casefold() in text.casefold() or (self.is_masked and _is_mask_of(value, word))
+
+    def is_quoted_by(self, filter: str) -> bool:
+        """Whether a filter may have one of the real values of this column, or a part of one."""
+        if not self.is_masked:
+            return False
+        is_named = self.name.casefold() in filter.casefold()
+        return is_named or any(_is_mask_of(value, term.text) for term in terms(filter) for value in self.series)
 
     @cached_property
     def compared(self) -> pd.Series[Any]:
@@ -169,6 +174,11 @@ class Column:
             case "boolean":
                 return word.capitalize()
         return word
+
+
+def _is_mask_of(cell: Any, text: str) -> bool:
+    """Whether a cell, or one of its items, is the mask of a text."""
+    return any(isinstance(item, Masked) and item == text for item in items_of(cell))
 
 
 def _with_real_values(cell: Any) -> Any:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import pandas as pd
 
@@ -27,7 +27,7 @@ from snapkit.errors import RecordError, SnapshotError
 from snapkit.investigate.case import opening_code
 from snapkit.investigate.nearby_backups import enter_nearby_backups
 from snapkit.investigate.why import why
-from snapkit.jupyter.grid_code import selection_code, sorting_code
+from snapkit.jupyter.grid_code import keys_code, selection_code, sorting_code
 from snapkit.jupyter.grid_columns import Column, Positions
 from snapkit.jupyter.record_tree import Record
 from snapkit.jupyter.snapshot_browser_links import with_links
@@ -183,14 +183,21 @@ class RowReader:
                     frame[column] = self._snapshot.table(name, [column], reveal=self._reveal)[column].array
         return frame
 
-    def code(self, place: Place, columns: Sequence[str], sorting: tuple[Column, bool] | None) -> str:
-        """Return the Python code that returns these columns of the sorted rows of a place that match its filter."""
+    def code(
+        self, place: Place, columns: Sequence[str], sorting: tuple[Column, bool] | None, keys: pd.Index[Any] | None
+    ) -> str:
+        """Return the Python code that returns these columns of the sorted rows of a place that match its filter.
+
+        With `keys`, the code selects these rows, and does not have the filter.
+        """
         call = self._call_code(place, columns)
         steps = list(HEALTH_CODE.get(place.table, ())) if "Health" in columns else []
         if sorting is not None:
             steps.append(self._sorting_code(place, *sorting))
         lines = ["import snapkit", f"snap = {opening_code(self._snapshot)}"]
-        if place.filter.strip():
+        if keys is not None:
+            lines += [f"rows = {call}", *steps, keys_code(keys)]
+        elif place.filter.strip():
             lines += [f"rows = {call}", *steps, *self._filter_code(place)]
         elif steps:
             lines += [f"rows = {call}", *steps, "rows"]

@@ -18,7 +18,7 @@ pytest.importorskip("anywidget")
 
 from snapkit.jupyter.grid import Grid
 
-from .test_copied_order import sort_by
+from .test_copied_order import run_code, sort_by
 from .widget_texts import texts
 
 SECRETS = [f"5ec2e7{number * 7 % 10}0-0000-4000-8000-00000000000{number}" for number in range(8)]
@@ -108,6 +108,17 @@ def test_the_filter_of_a_masked_path_compares_its_real_values(opened: Any) -> No
     assert browser.shown.index.equals(nodes.index[nodes["Meta.rack"] == "west-3"])
     browser.filter("Meta.rack~west")
     assert browser.shown.index.equals(nodes.index[nodes["Meta.rack"].str.contains("west", na=False)])
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("filter", [f"secretid={SECRETS[2]}", f"SecretID~{SECRETS[2][:8]}", SECRETS[2]])
+def test_a_typed_secret_is_not_saved(snap: snapkit.Snapshot, filter: str) -> None:
+    browser = snapkit.browse(snap, at="acl_tokens")
+    browser.everything.value = True
+    browser.filter(filter)
+    mark = browser.mark()
+    assert "5ec2e7" not in f"{browser.to_html()} {mark.facts} {mark.code}"
+    assert keys_of(browser.grid) == "".join(run_code(mark.code).index) == "u"
 
 
 def frames_of(snap: snapkit.Snapshot, reveal: bool) -> Iterator[pd.DataFrame]:
