@@ -93,3 +93,9 @@ def test_the_findings_of_a_rehearsal_are_a_whole_frame_and_a_short_text() -> Non
 def test_a_negative_limit_is_refused() -> None:
     with pytest.raises(snapkit.SnapshotError, match="can't be negative"):
         snapkit.verify(DAMAGED, most=-1)
+
+
+@pytest.mark.parametrize(("check", "rows"), [("check.job-down", 30), ("refs.alloc-node", 21)])
+def test_a_runbook_keeps_the_advice_for_each_job_after_a_restore(check: str, rows: int) -> None:
+    findings = [Finding(check, "error", f"job {number}", "It is down", f"Start {number}") for number in range(30)]
+    assert len(findings_table("", findings).rows) == rows

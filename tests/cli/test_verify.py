@@ -136,10 +136,10 @@ def test_options_are_passed_to_verify(made: list[dict[str, Any]]) -> None:
     output_of("verify", "a")
     first, second, third = [{n: v for n, v in call.items() if n != "src" and v is not None} for call in made]
     given = {"target": "2.0.5+ent", "keystore": Path("ks"), "digest": "sha-256=x", "against": "b"}
-    assert first == given | {"level": "references"}
+    assert first == given | {"level": "references", "most": 20}
     assert second["level"] == "framing"
     assert second["now"].isoformat() == "2026-11-24T08:00:00+02:00"
-    assert third == {"level": "references"}
+    assert third == {"level": "references", "most": 20}
 
 
 @pytest.mark.essential

@@ -55,7 +55,7 @@ def _cell_text(value: object) -> str:
         return "/".join(map(_cell_text, value))
     if isinstance(value, list | np.ndarray):
         return ", ".join(map(_cell_text, value))
-    if pd.isna(value) is True:  # type: ignore[call-overload]
+    if pd.isna(value) is True:
         return ""
     if isinstance(value, datetime) and value.tzinfo is not None:
         return f"{format_time(value.astimezone(UTC))} UTC"
