@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from functools import cached_property
-from typing import TypeAlias, overload
+from typing import TypeAlias
 from weakref import WeakKeyDictionary, ref
 
 from snapkit._internal.display.text import told_apart
@@ -22,7 +22,7 @@ from snapkit.archive.archive_notes import note_copies
 from snapkit.archive.discovery.listing import Dated, oldest_first
 from snapkit.snapshot import Snapshot, Snapshots, enter_snapshots
 from snapkit.snapshot.keyring import VariableReader
-from snapkit.snapshot.series_arguments import OpenSeries, list_series
+from snapkit.snapshot.series_arguments import OpenSeries, SnapshotList, list_series
 
 #: The files behind a series, the oldest first: a weak reference to a member, a left-out backup, or the name of a
 #: damaged file.
@@ -31,7 +31,7 @@ _Origin: TypeAlias = list[ref[Snapshot] | Snapshot | str]
 _ORIGINS: WeakKeyDictionary[Snapshot, _Origin] = WeakKeyDictionary()
 
 
-class Series(Sequence[Snapshot]):
+class Series(SnapshotList, Sequence[Snapshot]):
     """Open snapshots of one cluster, in the order of their Raft indexes. It is empty if there is only a log.
 
     Attributes:
@@ -63,16 +63,6 @@ class Series(Sequence[Snapshot]):
         self.indexes = tuple(snapshot.meta.index or 0 for snapshot in self._snapshots)
         self._describers: dict[bool, Describer] = {}
         self._formatters: dict[bool, ActionFormatter] = {}
-
-    def __len__(self) -> int:
-        return len(self._snapshots)
-
-    @overload
-    def __getitem__(self, position: int) -> Snapshot: ...
-    @overload
-    def __getitem__(self, position: slice) -> list[Snapshot]: ...
-    def __getitem__(self, position: int | slice) -> Snapshot | list[Snapshot]:
-        return self._snapshots[position]
 
     def with_log(self, log: Log | None) -> Series:
         """Return the same snapshots with another log, or without one."""

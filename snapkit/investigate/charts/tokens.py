@@ -12,14 +12,7 @@ from typing import NamedTuple
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import with_object
-from snapkit.analysis.actions import (
-    BY_NOMAD,
-    Action,
-    Series,
-    enter_series,
-    find_actions,
-    name_of,
-)
+from snapkit.analysis.actions import BY_NOMAD, Action, Series, enter_series, find_actions, name_of
 from snapkit.analysis.log import LogSource
 from snapkit.errors import SnapshotError
 from snapkit.investigate.charts.canvas import GAP, LABEL, LEFT, RIGHT, ROW, SMALL, Canvas, Key

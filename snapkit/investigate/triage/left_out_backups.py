@@ -39,9 +39,7 @@ def left_out_findings(series: Series, examine: Callable[[Series], Triage]) -> tu
         fork_index = max((each.meta.index or 0 for each in shared), default=0)
         examined.update(history)
         try:
-            found = examine(
-                Series([*shared[-RECURRING - 1 :], *history[first_new:]])
-            )  # enough to recognize the routine
+            found = examine(Series(shared[-RECURRING - 1 :] + history[first_new:]))  # enough to recognize the routine
         except SnapshotError as error:  # The kept history still gets its answer.
             failures.append(f"The left-out backups up to {last.meta.source} could not be examined: {error}")
             warn(failures[-1])

@@ -7,17 +7,14 @@ import shlex
 from collections.abc import Mapping, Sequence
 from itertools import groupby
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from snapkit._internal.display.text import key_text
 from snapkit._internal.urls import as_argument
-from snapkit.analysis.actions import Action
+from snapkit.analysis.actions import Action, Series
 from snapkit.analysis.records.changed_fields import content_of
 from snapkit.investigate.triage.rule_files import NEXT_STEPS, Rule
 from snapkit.snapshot import Snapshot
-
-if TYPE_CHECKING:
-    from snapkit.analysis.log import Log
 
 MAX_FILES = 10  # maximum number of snapshots in a suggested command
 MAX_WITHOUT_PATTERN = 3  # snapshots; for more, a glob such as `*.snap` is shorter
@@ -45,20 +42,17 @@ def find_holders(actions: Sequence[Action], snapshots: Sequence[Snapshot]) -> di
     return holders
 
 
-def next_step(
-    rule: Rule, action: Action, holder: Holder | None, snapshots: Sequence[Snapshot], log: Log | None
-) -> tuple[str, str]:
+def next_step(rule: Rule, action: Action, holder: Holder | None, series: Series) -> tuple[str, str]:
     """Return the shell-quoted command of a rule, and its Python equivalent.
 
     The command is empty if a name would be parsed as an option. If only the Raft log has the version that the action
     wrote, the command shows the object's history.
     """
-    command = rule.next
+    command, log, indexes = rule.next, series.log, series.indexes
     if log is not None and action.key and not (holder and holder.has_version):
         command = NEXT_STEPS["history_with_log" if holder else "history_in_log"]["command"]
-    sources = [as_argument(snapshot.meta.source) for snapshot in snapshots]
-    indexes = [snapshot.meta.index for snapshot in snapshots]
-    following = [source for source, index in zip(sources, indexes, strict=True) if (index or 0) >= action.latest_index]
+    sources = [as_argument(snapshot.meta.source) for snapshot in series]
+    following = [source for source, index in zip(sources, indexes, strict=True) if index >= action.latest_index]
     values = {
         "first": sources[0],
         "following": following[0] if following else sources[-1],  # Later ones lose the traces of a purged job.

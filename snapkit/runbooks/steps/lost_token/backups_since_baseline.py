@@ -83,9 +83,8 @@ class BackupsSinceBaseline:
         """Return what to do about the leak of a token. `states` has that token, and ends with the live state."""
 
         def plan(*backups: Snapshot) -> Rotation:
-            return plan_rotation(
-                series_of([*backups, *states], notes_left_out=False), token=accessor, now=self._run.now
-            )
+            series = series_of([*backups, *states], notes_left_out=False)
+            return plan_rotation(series, accessor, self._run.now)
 
         try:
             return plan(*self._opened)
