@@ -104,6 +104,24 @@ def test_a_store_has_the_jobs_of_its_backups(monkeypatch):
     assert json.loads(run("fleet", "sql", "backups/*.snap", query, "--store", "fleet", "--json").out) == [{"jobs": 10}]
 
 
+@written_by("0.18.0")
+def test_the_same_backups_still_get_the_same_ids_and_column_types(monkeypatch):
+    """Otherwise, the first backup after an upgrade would differ from the stored ones in every row."""
+    unpack("stored.tar.xz")
+    monkeypatch.chdir("stored")
+    snapkit.Catalog("backups/*.snap", store="new", key=Path("fleet/key").read_bytes()).refresh()
+    found = []
+    for store in ("fleet", "new"):
+        with duckdb.connect(f"{store}/fleet.duckdb", read_only=True) as connection:
+            ids = connection.sql('SELECT "table", record_id, first, until FROM internal.spans').fetchall()
+            columns = "SELECT table_name, column_name, data_type FROM duckdb_columns() WHERE schema_name = 'records'"
+            found.append((set(ids), set(connection.sql(columns).fetchall())))
+    (old_ids, old_columns), (new_ids, new_columns) = found
+    assert {"jobs", "tasks", "task_events"} <= {table for table, *_ in old_ids}
+    assert old_ids == new_ids
+    assert old_columns <= new_columns
+
+
 # -- `fleet check`
 
 
