@@ -11,9 +11,20 @@ Node: TypeAlias = dict[str, Any]
 
 _EXTRACTS = ("->>", "json_extract", "json_extract_string", "json_extract_path", "json_extract_path_text")
 #: The functions that return values or items of their first argument unchanged.
-_KEEP_VALUES = ("unnest", "list_extract", "array_extract", "from_json", "any_value", "list", "array_agg")
+_KEEP_VALUES = ("unnest", "list_extract", "array_extract", "from_json", "any_value", "list", "array_agg", "nullif")
 #: The functions that return nothing of the values in their argument.
-_IGNORE_VALUES = ("json_keys", "map_keys", "json_type", "json_exists", "json_array_length", "count")
+_IGNORE_VALUES = ("json_keys", "map_keys", "json_type", "json_exists", "json_array_length", "count", "array_length",
+                  "approx_count_distinct", "list_count", "list_unique")  # fmt: skip
+_NULL_TESTS = ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL")
+EQUALITIES = ("COMPARE_EQUAL", "COMPARE_NOTEQUAL", "COMPARE_IN", "COMPARE_NOT_IN", "COMPARE_DISTINCT_FROM",
+              "COMPARE_NOT_DISTINCT_FROM")  # fmt: skip
+#: The functions that test the items of a list, or their argument, for equality.
+LOOKUPS = re.compile(r"(?:list|array)_(?:contains|has|has_any|has_all|position|indexof|intersect)|&&|@>|<@|nullif")
+#: The functions behind LIKE and its relatives, and others that search a string.
+_SEARCHES = re.compile(
+    r"!?~~[~*]?|\^@|regexp_\w+|(?:json_)?contains|starts_with|ends_with|prefix|suffix|(?:not_)?i?like_escape"
+    r"|instr|strpos|position"
+)
 
 
 class Source(NamedTuple):
@@ -41,11 +52,11 @@ class Sources:
         """Return the sources of an expression. `followed` has the aliases that led to it."""
         kind, function, parts = node.get("class"), node.get("function_name"), operands(node)
         if kind == "COLUMN_REF":
-            return self._of_name(node["column_names"][-1], followed)
-        if kind in ("CONSTANT", "COMPARISON", "CONJUNCTION") or function in _IGNORE_VALUES or not parts:
+            return self.of_name(node["column_names"][-1], followed)
+        if not parts or _ignores_values(node):
             return set()
         if kind == "CAST":
-            is_list = "'LIST'" in str(node.get("cast_type") or node.get("type_expr")).upper()
+            is_list = "'LIST'" in cast_type(node)
             return {source._replace(is_list=is_list) for source in self.of(parts[0], followed)}
         is_extract = kind == "LAMBDA" or function in _EXTRACTS or node.get("type") == "ARRAY_EXTRACT"
         if is_extract and len(parts) == 2 and parts[1].get("class") == "CONSTANT":  # `->` is parsed as a lambda
@@ -55,7 +66,8 @@ class Sources:
             return {source._replace(is_list=False) for source in self.of(parts[0], followed)}
         return {Source(source.path, is_unchanged=False) for part in parts for source in self.of(part, followed)}
 
-    def _of_name(self, name: str, followed: tuple[str, ...]) -> set[Source]:
+    def of_name(self, name: str, followed: tuple[str, ...] = ()) -> set[Source]:
+        """Return the sources of a column or an alias."""
         lowered = name.lower()
         if lowered in followed or lowered not in self._definitions:
             return {Source((name,))}
@@ -63,6 +75,29 @@ class Sources:
         for expression in self._definitions[lowered]:
             sources |= self.of(expression, (*followed, lowered)) or {Source((), is_unchanged=False)}
         return {Source(source.path, is_unchanged=False) for source in sources} if self._has_union else sources
+
+
+def is_comparison(node: Node) -> bool:
+    """Whether a node compares its operands, or searches one in another."""
+    if node.get("class") in ("COMPARISON", "BETWEEN") or node.get("subquery_type") == "ANY":
+        return True
+    function = str(node.get("function_name"))
+    return node.get("type") in EQUALITIES or bool(LOOKUPS.fullmatch(function) or _SEARCHES.fullmatch(function))
+
+
+def _ignores_values(node: Node) -> bool:
+    """Whether an expression returns nothing of the values in its operands, but a count or the result of a test."""
+    function = str(node.get("function_name"))
+    if function in ("len", "length"):  # of a list, and not of a string
+        return str(operands(node)[0].get("function_name")).startswith(("list", "array"))
+    if node.get("class") == "CONJUNCTION" or node.get("type") in _NULL_TESTS or function in _IGNORE_VALUES:
+        return True
+    return is_comparison(node) and function not in _KEEP_VALUES
+
+
+def cast_type(node: Node) -> str:
+    """Return the syntax tree of the type in a cast, as uppercase text."""
+    return str(node.get("cast_type") or node.get("type_expr")).upper()
 
 
 def _names_defined_by(node: Node) -> Iterator[tuple[str, Node]]:
@@ -75,6 +110,10 @@ def _names_defined_by(node: Node) -> Iterator[tuple[str, Node]]:
             yield name, node["function"]
     elif names:  # `(SELECT …) AS t(rack)` and `WITH t(rack) AS (SELECT …)`
         yield from zip(names, _select_list(node), strict=False)
+    for replaced in node.get("replace_list") or ():  # `* REPLACE (… AS Name)`
+        yield replaced["key"], replaced["value"]
+    for renamed in node.get("rename_list") or ():  # `* RENAME (Meta AS labels)`
+        yield renamed["value"], {"class": "COLUMN_REF", "column_names": [renamed["key"]["column"]]}
     parts = operands(node) if node.get("class") == "FUNCTION" else []
     if len(parts) == 2 and parts[1].get("class") == "LAMBDA" and parts[1]["expr"].get("class") != "CONSTANT":
         for name in parts[1]["lhs"].get("column_names", ()):  # `list_filter(…, lambda tag: …)`
@@ -122,6 +161,18 @@ def literal_text(node: Node) -> str:
         return ""
     container, key = _value_location(node)
     return container[key] if isinstance(container.get(key), str) and container.get("kind", "STRING") == "STRING" else ""
+
+
+def is_text_or_null(node: Node) -> bool:
+    """Whether an expression is a string literal, NULL, or a list of these. Strings and lists may be empty."""
+    if node.get("class") == "CAST" or node.get("function_name") in ("list_value", "unnest"):
+        return all(map(is_text_or_null, operands(node)))
+    if node.get("class") != "CONSTANT":
+        return False
+    container, key = _value_location(node)
+    if "kind" in container:
+        return container["kind"] in ("STRING", "NULL_LITERAL")
+    return isinstance(container.get(key), str | None)
 
 
 def set_literal_text(literal: Node, text: str) -> None:
