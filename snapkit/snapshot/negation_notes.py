@@ -31,6 +31,8 @@ _STRUCTS = ("Task", "TaskGroup", "TaskState", *(kind.struct for kind in TYPES)) 
 
 def notes_on_negations(condition: Condition, frame: pd.DataFrame) -> list[str]:
     """Return notes on the rows whose result would change if `!=` and `!~` meant "some value differs"."""
+    if not any(each.is_negated for each in condition.comparisons):
+        return []
     masks = {each: each.mask(frame) for each in condition.comparisons}
     notes = [*_notes_on_missing(condition, frame, masks), *_notes_on_items(condition, frame, masks)]
     compared = [each for each in condition.comparisons if each.value not in (None, "")]

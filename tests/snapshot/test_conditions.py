@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
@@ -140,6 +141,14 @@ def test_conditions(text: str, meets: bool) -> None:
         ("1.9.0", "1.11.3"),
         ("v1.9.7+ent", "1.10"),
         ("5.15.0-80", "5.15.0-101-generic"),
+        ("4.18.0-513.5.1.el8_9", "4.18.0-513.11.1"),
+        ("1.10.0-rc.1", "1.10.0"),
+        ("1.10.0-beta.2", "1.10.0-rc.1"),
+        ("1.9.0", "1.10.0rc1"),
+        ("9.0.0", "20.10.21~ce"),
+        ("1.8.0_92", "1.8.0_392"),
+        ("1.9.x", "1.10.0"),
+        ("900.5MB", "1.5GB"),
         ("4GB", "16GB"),
         ("0B", "512 MiB"),
         ("900MB", "1G"),
@@ -315,3 +324,25 @@ def test_100_000_rows_are_filtered() -> None:
     condition = parse_condition("Name ~ '^web.[0-4]' and Count > 500 and not Name = 'web[3]'")
     mask = condition.mask(frame)
     assert mask.sum() == sum(str(n % 100)[0] in "01234" and n > 500 and n % 100 != 3 for n in range(100_000))
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("Policies = null", [True, False, False]),
+        ("Policies != null", [False, True, True]),
+        ("'ops' in Policies", [False, True, False]),
+        ("Policies !~ '^d'", [True, False, False]),
+        ("Policies = ''", [True, False, False]),
+    ],
+)
+def test_a_column_of_lists_is_compared_by_its_items(text: str, expected: list[bool]) -> None:
+    tokens = [{"AccessorID": str(n), "Policies": names} for n, names in enumerate([[], ["ops", "dev"], ["dev"]])]
+    with snapkit.open(io.BytesIO(samples.archive({"acl_tokens": tokens}))) as snap:
+        assert parse_condition(text, ["Policies"]).mask(snap.acl_tokens).tolist() == expected
+
+
+def test_the_unmatched_values_of_a_list_are_those_that_select_no_row() -> None:
+    frame = pd.DataFrame({"Value": ["a", 2, None]})
+    condition = parse_condition("Value in ('a', 'b', '2', '3', '')", ["Value"])
+    assert list(condition.unmatched(frame)) == [("Value", ["b", "3"], {"a"})]
