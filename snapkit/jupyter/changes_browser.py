@@ -18,7 +18,7 @@ from snapkit._internal.shortening import shorten
 from snapkit.analysis.access.who import who_could_write
 from snapkit.analysis.actions import ACL_TABLES, Action
 from snapkit.analysis.actions.discarded_backups import discarded
-from snapkit.analysis.actions.series import Series, in_order_of_time
+from snapkit.analysis.actions.series import Series
 from snapkit.analysis.log import LogSource, enter_log
 from snapkit.archive.discovery.listing import Dated, list_backups, oldest_first
 from snapkit.client.client import Client
@@ -37,6 +37,7 @@ from snapkit.jupyter.recover_button import StoredObject, recovered_files, recove
 from snapkit.jupyter.timeline_browser import TimelineBrowser
 from snapkit.jupyter.widgets import button, choice, errors_in, ipywidgets, prose, set_visible, stack, strip
 from snapkit.snapshot import Meta, Snapshot, open_snapshot
+from snapkit.snapshot.time_order import in_order_of_time
 
 MAX_FINDINGS = 12  # findings above the table
 NO_VERSION = "Recover is not available, because the compared snapshots lack the version right before this change."

@@ -19,7 +19,6 @@ from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Progress
 from snapkit.archive.archive_notes import note_copies
-from snapkit.archive.discovery.listing import Dated, oldest_first
 from snapkit.snapshot import Snapshot, Snapshots, enter_snapshots
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.series_arguments import OpenSeries, SnapshotList, list_series
@@ -110,15 +109,6 @@ class Series(SnapshotList, Sequence[Snapshot]):
 def _order(snapshot: Snapshot) -> tuple[int, float]:
     taken = snapshot.meta.taken
     return snapshot.meta.index or 0, 0 if taken is None else taken.timestamp()
-
-
-def in_order_of_time(snapshots: Iterable[Snapshot]) -> list[Snapshot]:
-    """Sort snapshots as a directory lists them. Unlike the Raft index, that also orders those around a restore."""
-    return oldest_first(snapshots, dated)
-
-
-def dated(snapshot: Snapshot) -> Dated:
-    return Dated(snapshot.meta.source, {**snapshot.archive.meta, "Index": snapshot.meta.index})
 
 
 def enter_series(
