@@ -337,7 +337,7 @@ def test_an_object_that_the_cluster_refuses_does_not_stop_the_rest(
             recover(client_of(cluster), THURSDAY, wanted[3:], dry_run=True, overwrite=True)
 
 
-@pytest.mark.filterwarnings("ignore:Not read.*snapshots.copy")
+@pytest.mark.filterwarnings("ignore:Not read.*(snapshots.copy|without.snap)")
 def test_a_data_directory_is_searched_for_older_states(friday: ServedCluster, tmp_path: Path) -> None:
     """The newest one may be of a cluster that began again with nothing."""
     newest, older, other = (tmp_path / "server" / "raft" / "snapshots" / name for name in ("3-9-9", "2-5-5", "copy"))

@@ -55,8 +55,10 @@ def test_the_newest_backup_with_the_objects_is_named(client: Client, objects: st
     verdict = chosen(client, tmp_path).list_missing(objects)
     assert (verdict.status, "thursday.snap" in repr(verdict)) == ("warning", True)
     if objects.startswith("jobs"):
-        run = run_cells("recover-objects", address=client.address, backup=tmp_path, objects=objects, confirm=CONFIRM)
-        assert run.chosen.name.endswith("thursday.snap")
+        parameters = {"backup": tmp_path, "objects": objects, "confirm": CONFIRM, "timeout": 0}
+        with pytest.raises(StepFailedError, match="Wait for the jobs"):  # A served snapshot runs no task.
+            run_cells("recover-objects", address=client.address, **parameters)
+        assert client.find("/v1/job/payments", namespace="payments")
 
 
 def test_objects_come_from_a_backup_that_the_release_could_not_restore(

@@ -5,16 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
-from functools import partial
 from typing import Any, TypeAlias
 
 from snapkit._internal.display.text import counted, key_text
-from snapkit._internal.parameters import expand_home
 from snapkit._internal.remedies import remedy
 from snapkit._internal.source_notes import source_notes, warn
 from snapkit.archive.discovery.listing import ListedBackup, list_named
 from snapkit.archive.io.age_encryption import Identity
-from snapkit.archive.path_expansion import backups_of, files_of
 from snapkit.client.client import Client
 from snapkit.errors import NotInSnapshotError, SnapshotError, as_sentence
 from snapkit.restore.newest_backup_of_cluster import ClusterBackups
@@ -30,69 +27,59 @@ from snapkit.restore.objects.selection import (
     with_full_key,
 )
 from snapkit.snapshot import Snapshot, enter_snapshot
-from snapkit.snapshot.series_arguments import SnapshotFiles, is_collection, list_names
+from snapkit.snapshot.series_arguments import SnapshotFiles, is_collection, list_files, list_names
 
-_Opener: TypeAlias = Callable[[Any], AbstractContextManager[Snapshot]]
-
-
-@contextmanager
-def _opened(source: Any, identity: Identity | None) -> Iterator[Snapshot]:
-    with ExitStack() as stack:
-        yield enter_snapshot(stack, source, identity=identity)
+_Opener: TypeAlias = Callable[[str], AbstractContextManager[Snapshot]]
 
 
-@contextmanager
-def chosen_backup(
+def enter_backup(
+    stack: ExitStack,
     src: SnapshotFiles | Snapshot,
+    objects: Sequence[TableAndKey],
+    client: Client,
+    identity: Identity | None,
+) -> tuple[Snapshot, list[str]]:
+    """Open the argument of `recover()`. If it stands for backups, do what `enter_latest_with()` does."""
+
+    @contextmanager
+    def open_file(file: str) -> Iterator[Snapshot]:
+        with ExitStack() as own:
+            yield enter_snapshot(own, file, identity=identity)
+
+    with source_notes():  # The note "Not read:" comes before a write.
+        given: Any = src
+        is_name = isinstance(src, str | os.PathLike)
+        if is_name or is_collection(src):
+            files = list_names(list_files([given], identity))
+            if not is_name or files != list_names(given):
+                return enter_latest_with(stack, list_named(files, identity), objects, client, identity, open_file)
+        return enter_snapshot(stack, given, identity=identity), []
+
+
+def enter_latest_with(
+    stack: ExitStack,
+    listed: Sequence[ListedBackup],
     objects: Sequence[TableAndKey],
     client: Client | None,
     identity: Identity | None,
-    *,
+    open_file: _Opener,
     changed: Sequence[str] = (),
-    open_file: _Opener | None = None,
-) -> Iterator[tuple[Snapshot, list[str]]]:
-    """Open a snapshot, or choose among several. Also yield the notes on the other backups, which were already issued.
+) -> tuple[Snapshot, list[str]]:
+    """Open the backup to recover from. Also return the notes on the other backups, which were already issued.
 
     Args:
-        src: A snapshot that the user has chosen, or a directory, a pattern, a URL, a list or a `Backups`.
+        stack: Closes the backup.
+        listed: The backups to choose from, the oldest first.
         objects: Names and patterns. If no backup has them all, the newest may still have traces of them.
         client: The cluster, unless the objects only go to files.
         identity: The age identity that decrypts the backups.
+        open_file: Opens a backup. The command adds its advice to the errors.
         changed: Tables whose objects the notes cover too.
-        open_file: Opens a source for a command, which has its own sources and advice.
 
     Raises:
         SnapshotError: The choice is in doubt, so the user has to name a file.
     """
-    open_file = open_file or partial(_opened, identity=identity)
-    with ExitStack() as stack:
-        with source_notes():  # The note "Not read:" comes before a write.
-            if listed := _listed(src, identity):
-                backups = ClusterBackups(listed, identity, client)
-                choice = _enter_latest(stack, backups, objects, changed, client, identity, open_file)
-            else:
-                choice = stack.enter_context(open_file(src)), []
-        yield choice
-
-
-def _listed(src: SnapshotFiles | Snapshot, identity: Identity | None) -> list[ListedBackup]:
-    """Return the backups to choose from. Empty if the argument is one snapshot, which the user has thus chosen."""
-    if isinstance(src, str | os.PathLike):
-        return backups_of(expand_home(src), identity, remedy_name="read_another")
-    if is_collection(src):
-        return list_named((file for name in list_names(src) for file in files_of(name, identity)), identity)
-    return []
-
-
-def _enter_latest(
-    stack: ExitStack,
-    backups: ClusterBackups,
-    objects: Sequence[TableAndKey],
-    changed: Sequence[str],
-    client: Client | None,
-    identity: Identity | None,
-    open_file: _Opener,
-) -> tuple[Snapshot, list[str]]:
+    backups = ClusterBackups(listed, identity, client)
     notes = []
     if backups.ignored:
         ignored = f"Ignored {counted(backups.ignored, 'snapshot')} of another cluster, or of empty servers."

@@ -27,8 +27,8 @@ def older_copies(snapshot: Snapshot) -> list[Path]:
     states = copies(source.parent).values() if snapshot.archive.kind == "raft directory" else ()
     if source not in states:
         return []
-    older = [state for state in list_named(map(str, states)) if (state.index or 0) < (snapshot.meta.index or 0)]
-    return [Path(state.source) for state in reversed(older)]
+    in_order = [Path(state.source) for state in list_named(map(str, states))]
+    return in_order[: in_order.index(source)][::-1]
 
 
 def file_of(snapshot: Snapshot) -> str:

@@ -252,9 +252,12 @@ def test_a_directory_yields_no_backup_whose_changes_a_restore_has_discarded(clie
         ran = run("recover", folder, "jobs/shop/web", "--overwrite", "--confirm", CONFIRM)
         assert (ran.status, "discarded" in ran.err, ran.out) == (2, True, "")
         for src in (folder, folder / "*.snap", [*folder.iterdir()]):
-            with warnings.catch_warnings(action="ignore"), pytest.raises(snapkit.SnapshotError, match="discarded.*src"):
+            with (
+                warnings.catch_warnings(action="ignore"),
+                pytest.raises(snapkit.SnapshotError, match=r"discarded.*src"),
+            ):
                 snapkit.recover(restored, src, "jobs/shop/web", overwrite=True)
-        with pytest.raises(StepFailedError, match="discarded.*`backup`"):
+        with pytest.raises(StepFailedError, match=r"discarded.*`backup`"):
             runbook_at_plan(restored, folder)
         for named in ("./backups/friday.snap", "~/backups/friday.snap", (folder / "friday.snap").as_uri()):
             assert runbook_at_plan(restored, named).verdicts["Choose the backup"].status == "ok"
