@@ -88,7 +88,11 @@ def enter_nearby_backups(
     if not own:
         reasons = " ".join([*_skipped_notes(skipped), *unread])
         raise SourceError("There is no backup that can be read.", ", ".join(names), reasons)
-    return NearbyBackups(series_of([*own, *skipped], notes_left_out=False), skipped, unread)
+    series = series_of([*own, *skipped], notes_left_out=False)
+    positions = [position for position, snapshot in enumerate(series) if snapshot.meta.source in names]
+    if only_earlier and positions:  # After a clock was set back, a file with an earlier time has a later state.
+        series = Series(series[: positions[-1] + 1], None, series.left_out, series.damaged)
+    return NearbyBackups(series, skipped, unread)
 
 
 def _list_period(names: Sequence[str], only_earlier: bool) -> list[ListedBackup]:

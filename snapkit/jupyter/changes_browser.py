@@ -35,7 +35,7 @@ from snapkit.jupyter.change_rows import SIGNS, ActionRows, ChangeRows, LeadRows,
 from snapkit.jupyter.grid import Grid, omitted_rows_note
 from snapkit.jupyter.recover_button import StoredObject, recovered_files, recovery_form, version_before
 from snapkit.jupyter.timeline_browser import TimelineBrowser
-from snapkit.jupyter.widgets import button, choice, errors_in, ipywidgets, prose, set_visible, stack, strip
+from snapkit.jupyter.widgets import button, choice, errors_in, ipywidgets, prose, sentences, set_visible, stack, strip
 from snapkit.snapshot import Meta, Snapshot, open_snapshot
 from snapkit.snapshot.time_order import in_order_of_time
 
@@ -438,7 +438,8 @@ def _header_html(comparison: Comparison, shows_findings: bool) -> str:
     if comparison.backups:
         sides += f". {counted(len(comparison.snapshots), 'backup')} examined."
         notes = "".join(
-            f'<p role="note" style="color:{AMBER}">{escaped(each)}</p>' for each in comparison.backups.notes
+            f'<p role="note" style="color:{AMBER}">{sentences(each, len(each))}</p>'
+            for each in comparison.backups.notes
         )
     findings = "".join(
         f"<p>{label(f.severity, COLOURS[f.severity])} {escaped(shorten(f.located))}</p>"

@@ -15,7 +15,6 @@ from typing import Any, NamedTuple
 import pandas as pd
 
 from snapkit._internal.display.frames import KEY_TEXT, typed_frame
-from snapkit._internal.display.html import escaped
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import path_is_file
 from snapkit._internal.schema.types import fields, table_type
@@ -31,6 +30,7 @@ from snapkit.jupyter.grid_code import keys_code, selection_code, sorting_code
 from snapkit.jupyter.grid_columns import Column, Positions
 from snapkit.jupyter.record_tree import Record
 from snapkit.jupyter.snapshot_browser_links import with_links
+from snapkit.jupyter.widgets import sentences
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.search import HIT_COLUMNS
@@ -125,7 +125,7 @@ class RowReader:
                 backups = enter_nearby_backups(stack, [snapshot], only_earlier=True)
                 series, notes = backups.series, backups.notes
             explanation = why((namespace, job), series, reveal=self._reveal)
-        html = explanation._repr_html_() + "".join(f"<p>{escaped(note)}</p>" for note in notes)
+        html = explanation._repr_html_() + "".join(f"<p>{sentences(note, len(note))}</p>" for note in notes)
         subjects = [f"jobs/{explanation.job}", *(change.place for change in explanation.changes)]
         return with_links(html, self._workload, subjects)
 

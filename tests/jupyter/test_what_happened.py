@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from contextlib import ExitStack
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -11,6 +12,7 @@ from typing import Any
 import pytest
 
 import snapkit
+from snapkit.investigate.nearby_backups import enter_nearby_backups
 from tests.cli import run
 from tests.conftest import path_of
 from tests.support import forge
@@ -75,9 +77,10 @@ def choose(browser: ChangesBrowser, position: int) -> None:
     browser.grid._receive(None, {"ask": "choose", "version": browser.grid._version, "place": position}, None)
 
 
-@pytest.mark.essential
 @pytest.mark.usefixtures("week")
-@pytest.mark.parametrize("strangers", [{}, STRANGERS], ids=["intact", "with strangers"])
+@pytest.mark.parametrize(
+    "strangers", [{}, pytest.param(STRANGERS, marks=pytest.mark.essential)], ids=["intact", "with strangers"]
+)
 def test_every_way_gives_the_answer_of_the_library(strangers: dict[str, Any]) -> None:
     with snapkit.Backups("week") as backups:
         expected = [finding.named_title for finding in backups.triage().finding_list]
@@ -163,6 +166,13 @@ def test_a_restore_in_the_middle_hides_no_finding() -> None:
     assert [snapshot.source for snapshot in browser.mark().snapshots] == [lost]
     assert show(new, lost, view="actions").changes.b.source == new
     assert examined(show(first, lost, view="first")) == [first, second, lost]
+
+
+def test_why_ends_with_its_snapshot_although_the_clock_was_set_back() -> None:
+    files = write_nights(night(1), night(3), night(2, index=400))
+    with ExitStack() as stack:
+        series = enter_nearby_backups(stack, [files[1]], only_earlier=True).series
+        assert [snapshot.meta.source for snapshot in series] == files[:2]
 
 
 @pytest.mark.parametrize(("position", "earlier"), [(2, [0, 1, 2]), (3, [0, 1, 3])])
