@@ -11,7 +11,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 
-from snapkit._internal.display.guarded import STR, GuardedArray, GuardedDtype, objects
+from snapkit._internal.display.guarded import STR, GuardedArray, GuardedDtype, has_masks, objects
 from snapkit._internal.display.masked import as_masks
 from snapkit._internal.display.spreadsheets import sanitize_cell
 from snapkit._internal.display.text import key_text
@@ -34,12 +34,12 @@ def _text_labels(axis: Any) -> Any:
 
 def _text_masks(values: Any) -> Any:
     """Convert a column or an index. Return one that can't have masks as it is."""
-    dtype = values.dtype.categories.dtype if isinstance(values.dtype, pd.CategoricalDtype) else values.dtype
-    is_guarded = isinstance(dtype, GuardedDtype)
-    if not is_guarded and values.dtype != object:
+    dtype = values.dtype
+    has_masked_categories = isinstance(dtype, pd.CategoricalDtype) and has_masks(dtype.categories.to_numpy())
+    if not (dtype.name == "object" or isinstance(dtype, GuardedDtype) or has_masked_categories):
         return values
     cells = objects(as_masks(list(cell) if isinstance(cell, GuardedArray) else cell) for cell in values)
-    is_text = is_guarded and pd.api.types.infer_dtype(cells) in ("string", "empty") and dtype.name == "masked"
+    is_text = dtype.name == "masked" and pd.api.types.infer_dtype(cells) in ("string", "empty")
     return pd.Index(cells, dtype=STR if is_text else object, name=values.name, tupleize_cols=False)
 
 

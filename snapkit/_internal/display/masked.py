@@ -16,7 +16,7 @@ CLEANUPS = {"lower", "upper", "casefold", "strip", "lstrip", "rstrip"}
 
 def refuse_masked(*_: object, **__: object) -> NoReturn:
     """Raise the error for a question whose answer would show a real value, or a part of it."""
-    advice = "Pass reveal=True to table(), or metadata=True for Meta."
+    advice = "Pass reveal=True to table(), or metadata=True for Meta. For the masks as text, call snapkit.plain()."
     raise SnapshotError("A masked value can be compared, but not read or converted.", advice=advice)
 
 
@@ -88,7 +88,7 @@ class Masked:
         return real_text(part) in (self._shown if asks_for_mask(part) else self._real())
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
-        if name.startswith("_") or not hasattr(str, name):
+        if name.startswith("_") or name == "format" or not hasattr(str, name):  # pandas calls `format` to display
             raise AttributeError(f"A masked value has no attribute {name!r}")
         return partial(self._call, name) if name in TESTS | CLEANUPS else refuse_masked
 
@@ -97,6 +97,10 @@ class Masked:
         if name in CLEANUPS:
             return Masked(shown, getattr(self._real(), name)(*arguments))
         return shown if asks_for_mask(*arguments) else getattr(self._real(), name)(*arguments)
+
+    def toDict(self) -> dict[str, str]:  # noqa: N802
+        """Return what pandas' own `to_json()` writes for a mask in a column of objects, in place of `{}`."""
+        return {"masked": self._shown}
 
     __len__ = __int__ = __float__ = refuse_masked
 

@@ -301,6 +301,17 @@ def test_a_mask_can_be_typed_too():
     assert all(cell.startswith("masked:") and "masked:" in cell for cell in racks)
 
 
+@pytest.mark.essential
+def test_masks_that_are_text_are_found_but_not_joined():
+    racks = COLUMNS["a path"](False).dropna().reset_index(drop=True).to_frame("c")
+    exported = snapkit.plain(racks)
+    assert exported.c.isin(racks.c).all()
+    assert racks.c.isin(exported.c).all()
+    for left, right in ((racks, exported), (exported, racks)):
+        with pytest.raises(snapkit.SnapshotError, match=r"plain\(\)"):
+            left.merge(right, on="c")
+
+
 # -- lists
 
 #: A table, a column, and one of its items.
@@ -325,6 +336,7 @@ ABOUT_ITEMS = """
     s.str.lower()
     f.groupby('c').size()
     f.g.isin(s)
+    f.merge(pd.DataFrame({'c': [x]}))
     pd.concat([f, f.drop(columns='c'), f.head(0)]).c == x
     f.merge(f[['g']].drop_duplicates()).c == x
 """
@@ -431,7 +443,7 @@ def test_every_default_table_can_be_exported(opened):
         frame = snap[name]
         frame.to_feather(io.BytesIO())
         with closing(sqlite3.connect(":memory:")) as database:
-            frame.to_sql("t", database) if not any(d.kind == "m" for d in frame.dtypes) else None
+            frame.select_dtypes(exclude="timedelta").to_sql("t", database)  # pandas warns about durations
         assert len(pa.table(frame)) == len(duckdb.sql("SELECT * FROM frame").fetchnumpy()[frame.columns[0]]), name
 
 
