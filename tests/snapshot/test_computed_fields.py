@@ -208,6 +208,13 @@ def test_a_row_has_the_nearest_evaluations_of_a_long_chain_and_an_object_has_all
     assert len(whole.iloc[-1, 0]) == MAX_RELATED_EVALS
 
 
+def test_a_payload_has_the_same_mask_in_a_search(file: Path, open_: Open) -> None:
+    snap = open_(file)
+    hits = snap.search("clip 7, clip 7, clip 7", tables=["jobs"])
+    assert list(hits.Context) == [snap.get("jobs", "n", "run")["Payload"]]
+    assert snap.get("jobs", "n", "empty")["Payload"] is None
+
+
 def test_flags_that_the_server_did_not_encode_stay(open_: Open) -> None:
     submission = STATE["job_submissions"][0] | {"VariableFlags": {"sum": "1+1"}}
     snap = open_(samples.archive({"job_submissions": [submission]}))
