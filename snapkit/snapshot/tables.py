@@ -73,6 +73,8 @@ _ORDER = {
         QueuedAllocations LeaderACL SnapshotIndex CreateIndex ModifyIndex CreateTime ModifyTime
     """,
 }
+#: The fields that only old releases store, but that are computed for all. They are the last columns.
+_COMPUTED_FOR_ALL: Mapping[str, Sequence[str]] = {"Node": ("Drain",)}
 
 
 _JSON_COLUMNS = b"snapkit.json_columns"  # a key in the metadata of a batch
@@ -129,7 +131,9 @@ class Rows:
     def all_columns(self) -> list[str]:
         """Return the fields in the records and those of the newest known release. Without records, of any release."""
         known = [field.name for field in fields(self.kind.struct).values() if not (field.last and self.count)]
-        return list(dict.fromkeys([*_ORDER.get(self.kind.struct, "").split(), *self.fields, *known]))
+        names = dict.fromkeys([*_ORDER.get(self.kind.struct, "").split(), *self.fields, *known])
+        computed = _COMPUTED_FOR_ALL.get(self.kind.struct, ())
+        return [*(name for name in names if name not in computed), *computed]
 
     def key_and_all_columns(self) -> list[str]:
         """Return `all_columns()` with the key fields first."""
@@ -138,7 +142,8 @@ class Rows:
     def default_columns(self) -> list[str]:
         """Return the columns that are not nested. A field of older releases counts only if records have it."""
         flat = [field for field in map(self.field, self.all_columns()) if not field.type.nested]
-        return [field.name for field in flat if not field.last or field.name in self.fields]
+        present = {*self.fields, *_COMPUTED_FOR_ALL.get(self.kind.struct, ())}
+        return [field.name for field in flat if not field.last or field.name in present]
 
     def arrow(self, names: Sequence[str], mask: Mask) -> pa.Table:
         """Return an Arrow table of some fields. Nested fields are JSON text."""
