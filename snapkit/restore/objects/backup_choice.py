@@ -64,6 +64,7 @@ def enter_latest_with(
     identity: Identity | None,
     open_file: _Opener,
     changed: Sequence[str] = (),
+    explain: Callable[[str], object] = lambda reason: None,
 ) -> tuple[Snapshot, list[str]]:
     """Open the backup to recover from. Also return the notes on the other backups, which were already issued.
 
@@ -75,6 +76,7 @@ def enter_latest_with(
         identity: The age identity that decrypts the backups.
         open_file: Opens a backup. The command adds its advice to the errors.
         changed: Tables whose objects the notes cover too.
+        explain: Receives the reason for the choice. It is no warning, because nothing is wrong.
 
     Raises:
         SnapshotError: The choice is in doubt, so the user has to name a file.
@@ -90,7 +92,7 @@ def enter_latest_with(
     found = enter_first_with(stack, backups.files, objects, open_file, passed_over)
     chosen, snapshot = found or (backups.files[0], stack.enter_context(open_file(backups.files[0])))
     if len(backups.files) > 1 or backups.ignored:
-        warn(_reason(snapshot, objects if found else (), len(backups.files)))
+        explain(_reason(snapshot, objects if found else (), len(backups.files)))
     if doubt := backups.doubt_about(chosen):
         raise SnapshotError(doubt)
     if client is not None:

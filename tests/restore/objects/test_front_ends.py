@@ -205,8 +205,8 @@ def test_python_has_the_notes_of_the_command_as_warnings_and_in_its_result():
         printed = run("recover", ACCIDENTS, "*/blog/*", "--dry-run").err.splitlines()
         with pytest.warns(UserWarning) as caught:  # noqa: PT030
             recovery = snapkit.recover(client, ACCIDENTS, "*/blog/*", dry_run=True)
-    reason, further, advice = (str(each.message) for each in caught)
-    assert [f"snapkit: note: {note}" for note in (reason, further)] == printed[:2]
+    further, advice = (str(each.message) for each in caught)  # The reason for the choice is no warning.
+    assert ("is the latest of" in printed[0], printed[1]) == (True, f"snapkit: note: {further}")
     assert (recovery.notes, "2.snap also has jobs/blog/site" in recovery._repr_html_()) == ([further, advice], True)
 
 
