@@ -20,6 +20,7 @@ import snapkit
 from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError, TargetExistsError
 from snapkit.snapshot import export as export_module
 from snapkit.snapshot.export import export
+from snapkit.snapshot.masked_jobs import REFUSED_FIELD
 from tests.support import samples
 
 Open = Callable[[str], snapkit.Snapshot]
@@ -75,7 +76,7 @@ def as_text(value: Any) -> Any:
 
 
 def expected(snap: snapkit.Snapshot, table: str) -> list[dict[str, str]]:
-    frame = snap.table(table, snap.columns(table))
+    frame = snap._frame(table, snap.columns(table), snap.mask, as_names=False)  # masks as text, and whole links
     if snap.columns(table)[:1] and not isinstance(frame.index, pd.RangeIndex):
         frame = frame.reset_index()
     return [
@@ -105,6 +106,9 @@ def test_every_table_is_exported_as_it_is_shown(archive: str, form: str, opened:
     for table, rows, path in exported:
         found = read_back(path, table)
         assert len(found) == rows == len(snap[table])
+        if (form, table) == ("jsonl", "allocs"):  # test_masked_jobs.py tests this field
+            for row in found:
+                row["Job"].pop(REFUSED_FIELD, None)
         ours = expected(snap, table)
         theirs = [{name: as_text(value) for name, value in row.items()} for row in found]
         if form == "sqlite":  # SQLite has no bool.
