@@ -19,14 +19,14 @@ from snapkit.investigate.triage.result import Triage
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.cluster_identity import server_ids
 from snapkit.snapshot.series_arguments import warn
+from snapkit.snapshot.time_order import in_order_of_time
 
 
 def left_out_findings(series: Series, examine: Callable[[Series], Triage]) -> tuple[list[TriageFinding], list[str]]:
     """Return the new errors and warnings of each other history, and a sentence on each that can't be examined."""
     findings = []
     failures = []
-    times = _snapshot_times(series)
-    given = sorted(times, key=times.__getitem__)
+    given = in_order_of_time(_snapshot_times(series))
     examined = {given[0], *series}  # The first backup is the baseline, even if it is left out.
     for last in reversed(given):
         if last in examined:
@@ -54,14 +54,14 @@ def left_out_findings(series: Series, examine: Callable[[Series], Triage]) -> tu
 
 def revived_tokens(series: Series) -> Iterator[Action]:
     """Yield the tokens that the lost servers had revoked in a left-out backup, and that new servers have again."""
-    times = _snapshot_times(series)
-    for before, after in pairwise(each for each in series if each in times):
+    places = {snapshot: place for place, snapshot in enumerate(in_order_of_time(_snapshot_times(series)))}
+    for before, after in pairwise(each for each in series if each in places):
         lost_servers = server_ids(before.meta.servers) - server_ids(after.meta.servers)
-        between = [each for each in series.left_out if times[before] < times[each] < times[after]]
+        between = [each for each in series.left_out if places[before] < places[each] < places[after]]
         of_lost = [each for each in between if lost_servers & server_ids(each.meta.servers) and not each._lacks_records]
         if not of_lost:
             continue
-        last = max(of_lost, key=times.__getitem__)
+        last = max(of_lost, key=places.__getitem__)
         revoked = before.records("acl_tokens").keys() - last.records("acl_tokens").keys()
         indexes = before.meta.index or 0, after.meta.index or 0
         for key, token in after.records("acl_tokens").items():
