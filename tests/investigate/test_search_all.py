@@ -47,7 +47,7 @@ def test_several_files_have_the_rows_of_each():
     wanted = [{"File": file, **row} for file in FILES for row in rows_of(file, "payments")]
     assert rows_of(*FILES, "payments") == wanted
     assert {row["File"] for row in rows_of("week/w*.snap", "stratum")} == {FILES[1]}
-    assert rows_of("week", "payments") == rows_of(*sorted(FILES), "payments")
+    assert rows_of("week", "payments") == wanted
     with snapkit.Backups("week") as backups:
         found = backups.search("payments")
     assert json.loads(found[list(wanted[0])].to_json(orient="records")) == wanted

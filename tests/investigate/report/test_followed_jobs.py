@@ -1,5 +1,7 @@
 """The report judges an earlier state of a job only if the page can show it."""
 
+from dataclasses import replace
+
 import pytest
 
 import snapkit
@@ -28,6 +30,7 @@ def test_an_earlier_outage_is_found_if_its_job_gets_no_row(monkeypatch):
     monkeypatch.setattr(facts, "MAX_DETAILED", 0)
     # In this order, the jobs that broke on Friday have recovered.
     with snapkit.open(path_of("outage/friday")) as first, snapkit.open(path_of("outage/thursday")) as last:
+        monkeypatch.setattr(last, "meta", replace(last.meta, index=first.meta.index + 1))
         whole, cut = (facts.gather_facts(Series([first, last]), Triage("a", ()), rows) for rows in (None, 0))
     assert whole.down_earlier
     assert cut.down_earlier == whole.down_earlier
