@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from snapkit.analysis.actions import Series, frame_between
+from snapkit.analysis.actions import Series, actions
 from snapkit.analysis.actions.discarded_backups import discarded
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
@@ -43,5 +43,5 @@ class PairActions:
         if lost := discarded(series):
             message = f"The actions are unknown, because a restore onto new servers discarded {lost[-1].meta.source}."
             raise SnapshotError(message, "", "`changes.managed` lists the objects that differ.")
-        found = frame_between(series, self._reveal)
+        found = actions(series, reveal=self._reveal, between=True)
         return found if self._tables is None else found[found["Table"].isin(self._tables)].reset_index(drop=True)

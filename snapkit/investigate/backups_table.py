@@ -37,4 +37,4 @@ def long_table(
     result = pd.concat([origins, rows], axis="columns")
     if layout is None:
         return result
-    return with_layout(result, ["Created", *keys, *layout.main], [*layout.secondary, *rows.columns], layout.hint)
+    return with_layout(result, ["Created", *keys, *layout.main], ["File", *layout.secondary], layout.hint)

@@ -219,8 +219,6 @@ def related(table: str, key: tuple[str, ...], tables: Collection[str]) -> Iterat
         others.append(table)  # such as the jobs that a periodic job started
     for other in others:
         field = BY_TABLE[other].belongs_to.get(owner)
-        if field == "Roles":  # This column has the names.
-            field = "Roles.ID"
         if field is not None:
             names = ("Namespace", field)[-len(owner_key) :]  # some keys have no namespace
             yield Related(other, dict(zip(names, owner_key, strict=True)))

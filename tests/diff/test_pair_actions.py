@@ -50,6 +50,7 @@ def test_the_earlier_actions_of_the_first_snapshot_are_left_out():
     is_earlier = (everything.Index <= changes.a.index).fillna(False)  # Some deletions have no index.
     assert list(changes.actions.Summary) == list(everything.Summary[~is_earlier])
     assert len(changes.actions) < len(everything)
+    assert changes.actions.equals(snapkit.actions(MONDAY, FRIDAY, between=True))
     assert snapkit.compare(FRIDAY, FRIDAY).actions.empty
 
 
@@ -65,7 +66,7 @@ def test_the_actions_outlive_the_snapshots_and_do_not_keep_them():
 
 
 def test_a_comparison_of_open_snapshots_does_not_search_for_actions(monkeypatch):
-    monkeypatch.setattr("snapkit.diff.pair_actions.frame_between", lambda *_: pytest.fail("It has searched."))
+    monkeypatch.setattr("snapkit.diff.pair_actions.actions", lambda *_, **__: pytest.fail("It has searched."))
     with snapkit.open(MONDAY) as monday, snapkit.open(FRIDAY) as friday:
         count = len(snapkit.compare(monday, friday))
         gc.collect()

@@ -13,7 +13,7 @@ import pytest
 import snapkit
 from snapkit._internal.schema.codec import compress_payload
 from snapkit._internal.schema.types import fields
-from snapkit.errors import NotInSnapshotError
+from snapkit.errors import NotInSnapshotError, SnapshotError
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.computed_fields import MAX_PAYLOAD, MAX_RELATED_EVALS
 from snapkit.snapshot.field_paths import locate
@@ -160,14 +160,22 @@ def test_objects_and_records_stay_as_they_are_stored(file: Path, open_: Open) ->
     assert snap._stored("job_submissions", "n", "run", 3)["VariableFlags"] == {"image": "a%2Fb%3A1+x"}
 
 
-def test_tokens_and_roles_have_lists_of_names_by_default(file: Path, open_: Open) -> None:
+def test_tokens_and_roles_have_their_policies_by_default(file: Path, open_: Open) -> None:
     snap = open_(file)
-    assert snap.acl_tokens.Roles.tolist() == snap.table("acl_tokens", ["Roles"]).Roles.tolist() == [["dev"], []]
+    roles = [[{"ID": "r1", "Name": "dev"}], []]
+    assert snap.acl_tokens.Roles.tolist() == snap.table("acl_tokens", ["Roles"]).Roles.tolist() == roles
     assert snap.acl_tokens.Policies.tolist() == [[], ["read"]]
-    through_roles = snap.acl_tokens.explode("Roles").merge(snap.acl_roles, left_on="Roles", right_on="Name")
-    assert through_roles[["Name_x", "Policies_y"]].values.tolist() == [["member", ["read"]]]
-    assert '["dev"]' in output_of("show", file, "acl_tokens")
-    assert '["read"]' in output_of("show", file, "acl_roles")
+    assert snap.acl_roles.Policies.tolist() == [[{"Name": "read"}]]
+    assert '"dev"' in output_of("show", file, "acl_tokens")
+    assert '"read"' in output_of("show", file, "acl_roles")
+
+
+@pytest.mark.essential
+def test_a_link_to_a_role_is_not_compared_with_its_name(file: Path, open_: Open) -> None:
+    tokens = open_(file).acl_tokens
+    for roles in (tokens.Roles, tokens.explode("Roles").Roles):
+        with pytest.raises(SnapshotError, match=r"Roles\.Name"):
+            _ = roles == "dev"
 
 
 @pytest.mark.parametrize(
@@ -260,7 +268,7 @@ def test_the_fields_of_a_stub_are_as_sensitive_as_those_of_its_record(stub: str,
 
 def test_a_damaged_record_does_not_prove_that_a_link_is_gone(open_: Open) -> None:
     snap = open_(samples.archive(STATE | {table: [7] for table in ("acl_roles", "csi_plugins", "allocs")}))
-    assert snap.acl_tokens.Roles["t1"] == ["gone", "old"]
+    assert [link["ID"] for link in snap.acl_tokens.Roles["t1"]] == ["gone", "r1"]
     assert snap.csi_volumes.Schedulable.isna().all()
     assert snap.table("host_volumes", ["Allocations"]).Allocations.isna().all()
 

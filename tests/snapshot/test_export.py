@@ -76,7 +76,7 @@ def as_text(value: Any) -> Any:
 
 
 def expected(snap: snapkit.Snapshot, table: str) -> list[dict[str, str]]:
-    frame = snap._frame(table, snap.columns(table), snap.mask, as_names=False)  # masks as text, and whole links
+    frame = snap._frame(table, snap.columns(table), snap.mask)  # masks as text
     if snap.columns(table)[:1] and not isinstance(frame.index, pd.RangeIndex):
         frame = frame.reset_index()
     return [
