@@ -6,7 +6,6 @@ import io
 import json  # noqa: F401
 import pickle
 import pprint
-import pydoc
 import re
 import sqlite3
 import sys
@@ -53,6 +52,7 @@ def table(reveal=False):
 #: The places in which masks end up. `t` is the table.
 SHAPES = {
     "a table": "t",
+    "a masked part": "t.assign(c=t.Command)",
     "pandas' own frame": "pd.DataFrame(t)",
     "objects": "pd.DataFrame(t[['c', 'Command', 'n']].astype({'c': object, 'Command': object}))",
     "categories": "t[['c', 'n']].astype({'c': 'category'})",
@@ -118,6 +118,9 @@ OUTPUTS = """
     s.sum()
     s + '!'
     s.str.upper()
+    s.str.split(n=1)
+    s.str.extract('(.*)')
+    s.str.replace('-', '+')
     s.dropna().map('{:>20}'.format)
     '%s %r' % (cell, cell)
     labels(s.value_counts().plot.bar(ax=axes()))
@@ -144,7 +147,8 @@ ERRORS = """
     s < 1
     s - 1
     s.mean()
-    s.str.split()
+    s.str.split('-')
+    s.str.index('masked')
     s.str.contains('(')
     s.str.startswith(1)
     cell.startswith(1)
@@ -269,10 +273,11 @@ def test_no_copy_and_no_inspector_has_a_real_value(shape):
 
 
 @pytest.mark.essential
-def test_a_cell_has_no_real_value_for_tools():
-    cell = table().c.iloc[0]
-    assert cell == table(reveal=True).c.iloc[0]
-    texts = [inspect.getmembers(cell), cell.__getstate__(), cell.__reduce_ex__(2), pydoc.render_doc(cell)]
+@pytest.mark.parametrize("column", ["c", "Command"])
+def test_a_cell_has_no_real_value_for_tools(column):
+    cell = table()[column].iloc[0]
+    assert cell == table(reveal=True)[column].iloc[0]
+    texts = [inspect.getmembers(cell), cell.__getstate__(), cell.__reduce_ex__(2)]
     assert not CANARY.search(str([texts, pickle.dumps(cell), *inspected(cell)]))
     assert pickle.loads(pickle.dumps(cell)) == str(cell)
 

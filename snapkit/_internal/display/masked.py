@@ -7,9 +7,10 @@ from collections.abc import Callable, Iterator
 from functools import partial, partialmethod
 from typing import Any, NoReturn
 
+from snapkit._internal.schema.credentials import MASKED
 from snapkit.errors import SnapshotError
 
-#: Methods of `str` and of pandas' `.str`. The first answer yes or no. The others keep a mask recognisable.
+#: The methods of `str` and of pandas' `.str` that answer yes or no, and those that keep a mask recognisable.
 TESTS = {"contains", "match", "fullmatch", "startswith", "endswith", *(name for name in dir(str) if name[:2] == "is")}
 CLEANUPS = {"lower", "upper", "casefold", "strip", "lstrip", "rstrip"}
 
@@ -28,14 +29,13 @@ def asks_for_mask(*arguments: object) -> bool:
 class Masked:
     """Text that prints, exports and pickles with its masks, and compares as the real text.
 
-    It is no `str`, because pandas would copy a `str` into an ordinary column of text. `_real` is a function, and its
-    result is never assigned to a name, so that neither a traceback with variables nor an inspector shows it.
+    `_real` is a function, and its result is never assigned to a name, so that neither a traceback with variables nor
+    an inspector shows it.
     """
 
-    __slots__ = ("_real", "_shown")
-
-    def __init__(self, shown: str, real: str) -> None:
-        self._shown, self._real = shown, real.__str__
+    __slots__ = ()
+    _shown: str
+    _real: Callable[[], str]
 
     def __str__(self) -> str:
         return self._shown
@@ -71,6 +71,9 @@ class Masked:
     def __eq__(self, other: object) -> Any:
         return (isinstance(other, str) and other == self._shown) or self._compare(operator.eq, other)
 
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
     __lt__ = partialmethod(_compare, operator.lt)
     __le__ = partialmethod(_compare, operator.le)
     __gt__ = partialmethod(_compare, operator.gt)
@@ -79,13 +82,19 @@ class Masked:
     def __add__(self, other: object) -> Any:
         if not isinstance(other, str | Masked):
             return NotImplemented
-        return Masked(f"{self}{other}", self._real() + real_text(other))
+        return masked(f"{self}{other}", self._real() + real_text(other))
 
     def __radd__(self, other: object) -> Any:
-        return Masked(f"{other}{self}", other + self._real()) if isinstance(other, str) else NotImplemented
+        return masked(f"{other}{self}", other + self._real()) if isinstance(other, str) else NotImplemented
 
     def __contains__(self, part: str) -> bool:
         return real_text(part) in (self._shown if asks_for_mask(part) else self._real())
+
+
+class _WholeMask(Masked):
+    """It is no `str`, because pandas would copy a `str` into an ordinary column of text."""
+
+    __slots__ = ("_real", "_shown")
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         if name.startswith("_") or name == "format" or not hasattr(str, name):  # pandas calls `format` to display
@@ -95,7 +104,7 @@ class Masked:
     def _call(self, name: str, *arguments: Any) -> Any:
         shown = getattr(self._shown, name)(*arguments)
         if name in CLEANUPS:
-            return Masked(shown, getattr(self._real(), name)(*arguments))
+            return masked(shown, getattr(self._real(), name)(*arguments))
         return shown if asks_for_mask(*arguments) else getattr(self._real(), name)(*arguments)
 
     def toDict(self) -> dict[str, str]:  # noqa: N802
@@ -103,6 +112,19 @@ class Masked:
         return {"masked": self._shown}
 
     __len__ = __int__ = __float__ = refuse_masked
+
+
+class _PartlyMasked(Masked, str):  # type: ignore[misc]
+    """A message or a command with a masked part. It is a `str`, because programs read the rest of it."""
+
+    __slots__ = ("_real", "_shown")
+
+
+def masked(shown: str, real: str) -> Masked:
+    """Return a cell that shows one text, and compares as another."""
+    cell = _WholeMask() if MASKED.fullmatch(shown.lower()) else _PartlyMasked(shown)
+    cell._shown, cell._real = shown, real.__str__
+    return cell
 
 
 def real_text(value: Any) -> Any:
@@ -133,12 +155,23 @@ def with_real_values(shown: Any, real: Any, in_dict: bool = False) -> Any:
     if shown == real:
         return shown
     if isinstance(shown, str) and isinstance(real, str):
-        return Masked(shown, real)
+        return masked(shown, real)
     if isinstance(shown, list) and isinstance(real, list) and len(shown) == len(real):
         return [with_real_values(item, each, in_dict) for item, each in zip(shown, real, strict=True)]
     if isinstance(shown, dict) and isinstance(real, dict) and not in_dict:
         return {key: with_real_values(item, real.get(key), True) for key, item in shown.items()}
     return shown
+
+
+def result_of_both(shown: Any, real: Any) -> Any:
+    """Combine the results of a method on the shown and on the real text. They may differ only behind a mask."""
+    if isinstance(shown, list | tuple) and isinstance(real, list | tuple) and len(shown) == len(real):
+        return type(shown)(map(result_of_both, shown, real))
+    if shown is real or shown == real or (shown != shown and real != real):  # NaN
+        return shown
+    if isinstance(shown, str) and isinstance(real, str) and MASKED.search(shown.lower()):
+        return masked(shown, real)
+    refuse_masked()
 
 
 def items_of(cell: Any, in_dict: bool = False) -> Iterator[Any]:

@@ -145,6 +145,7 @@ ANSWERED = """
     s.dropna().str.fullmatch(x)
     s.dropna().str.isdigit()
     s.str.lower().str.contains('north', na=False)
+    s.str.replace('west', 'east').str.endswith('east-3', na=False)
     s.str.strip().str.upper() == x.upper()
     f[f.c == x]
     f.query('c == @x')
@@ -221,15 +222,14 @@ ANSWERED = """
     pd.concat([f, f.drop(columns='c')]).c.isin([x])
     pd.concat([s, s.map(lambda _: True)]).isin([x])
     pd.DataFrame({'c': s}).c == x
-    pd.Series(list(s)) == x
     s.compare(text)
 """
 REFUSED = """
     s.str.len()
-    s.str[:4]
+    s.str[-4:]
     s.str.split('-')
     s.str.extract('(west)')
-    s.str.replace('west', 'east')
+    s.str.replace('west', lambda match: 'east', regex=True)
     s.str.count('w')
     s.str.find('w')
     s.str.get_dummies()
@@ -238,9 +238,6 @@ REFUSED = """
     s.astype('Int64')
     s.astype('datetime64[ns]')
     s.mean()
-    pd.to_numeric(s, errors='coerce')
-    s.dropna().map(len)
-    s.dropna().map(lambda v: v.split('-'))
     f.melt('n').value.str.split('-')
 """
 
@@ -291,6 +288,31 @@ def test_a_masked_column_gives_the_answers_of_its_real_values(column):
 def test_what_would_show_a_real_value_is_refused(column):
     answers = {code: outcome(code, column, False) for code in lines(REFUSED)}
     assert {code: answer for code, answer in answers.items() if "reveal=True" not in str(answer)} == {}
+
+
+@pytest.mark.essential
+def test_a_whole_mask_is_not_read_as_text():
+    racks = COLUMNS["a path"](False).dropna()
+    assert (pd.Series(list(racks)) == "west-3").sum() == 3
+    for read in (len, int, lambda cell: cell.split("-")):
+        with pytest.raises(snapkit.SnapshotError, match="reveal=True"):
+            racks.map(read)
+    with pytest.raises(snapkit.SnapshotError, match="reveal=True"):
+        pd.to_numeric(racks, errors="coerce")
+
+
+@pytest.mark.parametrize(
+    "code",
+    ["s.str[:4]", "s.str.split(n=1).str[0]", "s.str.split(n=1).str[-1]", "s.str.extract('/(r..)')", "s.str.find('r')"],
+)
+def test_the_rest_of_a_text_with_a_masked_part_can_be_read(code):
+    assert outcome(code, "a masked part", False) == contents(eval(code, dict(names("a masked part", True))))
+
+
+def test_a_text_with_a_masked_part_is_a_str():
+    commands = COLUMNS["a masked part"](False).dropna()
+    assert "\n".join(commands) == "\n".join(json.loads(json.dumps(commands.tolist())))
+    assert "\n".join(commands).startswith("/bin/run masked:")
 
 
 def test_a_mask_can_be_typed_too():
