@@ -17,7 +17,7 @@ def long_table(
     backups: Mapping[str, Snapshot], table: str, columns: Sequence[str] | None, *, reveal: bool, metadata: bool
 ) -> pd.DataFrame:
     """Return the result of `Backups.table()`. `backups` has the snapshots by the names of their files."""
-    frames = []
+    frames: list[pd.DataFrame] = []
     with phase(f"Reading {table}") as progress:
         for file, snapshot in backups.items():
             progress(len(frames), len(backups))
