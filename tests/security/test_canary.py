@@ -379,7 +379,7 @@ def test_task_events_keep_their_meaning(failed: Path) -> None:
         password = snap.get("jobs", "default", "from-env")["TaskGroups"][0]["Tasks"][0]["Env"]["PW"]
     leaking = real["Message"].str.contains(failing_jobs.SECRET)
     assert set(real["JobID"][leaking]) == failing_jobs.TASKS.keys() - {"no-secret"}
-    assert shown[~leaking].equals(real[~leaking])
+    assert snapkit.plain(shown[~leaking]).equals(snapkit.plain(real[~leaking]))
     assert shown["Message"].str.contains(f'binary "login {password}" could not be found').any()
 
 

@@ -114,15 +114,15 @@ class _WholeMask(Masked):
     __len__ = __int__ = __float__ = refuse_masked
 
 
-class _PartlyMasked(Masked, str):  # type: ignore[misc]
-    """A message or a command with a masked part. It is a `str`, because programs read the rest of it."""
+class _MaskedStr(Masked, str):  # type: ignore[misc]
+    """A text with a masked part, whose rest programs read, or the result of `astype(str)`."""
 
     __slots__ = ("_real", "_shown")
 
 
-def masked(shown: str, real: str) -> Masked:
+def masked(shown: str, real: str, is_str: bool = False) -> Masked:
     """Return a cell that shows one text, and compares as another."""
-    cell = _WholeMask() if MASKED.fullmatch(shown.lower()) else _PartlyMasked(shown)
+    cell = _MaskedStr(shown) if is_str or not MASKED.fullmatch(shown.lower()) else _WholeMask()
     cell._shown, cell._real = shown, real.__str__
     return cell
 
@@ -139,7 +139,8 @@ def as_masks(cell: Any) -> Any:
 
 def as_text(cell: Any) -> str | Masked:
     """Return `str(cell)`, which is masked if the cell has a masked value."""
-    return with_real_values(str(cell), str(_replaced(cell, real_text)))  # type: ignore[no-any-return]
+    has_mask = any(isinstance(item, Masked) for item in items_of(cell))
+    return masked(str(cell), str(_replaced(cell, real_text)), is_str=True) if has_mask else str(cell)
 
 
 def _replaced(cell: Any, convert: Callable[[Masked], str]) -> Any:

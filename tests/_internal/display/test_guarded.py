@@ -130,6 +130,8 @@ ANSWERED = """
     s.dropna().astype(str) == x
     s.dropna().astype(str).str.contains('west')
     s.astype('string').isin([x])
+    f.dropna().astype({'c': str}).groupby('c').size()
+    f.dropna().astype({'c': str}).merge(own, on='c')
     s.astype(object) == x
     s.astype('category') == x
     f.convert_dtypes().c.isin([x])
@@ -294,6 +296,7 @@ def test_what_would_show_a_real_value_is_refused(column):
 def test_a_whole_mask_is_not_read_as_text():
     racks = COLUMNS["a path"](False).dropna()
     assert (pd.Series(list(racks)) == "west-3").sum() == 3
+    assert json.dumps(racks.astype(str).tolist()) == json.dumps(list(map(str, racks)))
     for read in (len, int, lambda cell: cell.split("-")):
         with pytest.raises(snapkit.SnapshotError, match="reveal=True"):
             racks.map(read)
