@@ -4,19 +4,9 @@ import pytest
 
 import snapkit
 from tests.conftest import path_of
+from tests.jupyter.controls import run_code, sort_by
 
 pytest.importorskip("ipywidgets")
-
-
-def run_code(code):
-    *setup, last = code.splitlines()
-    names = {}
-    exec("\n".join(setup), names)
-    return eval(last, names)
-
-
-def sort_by(grid, name):
-    grid._receive(None, {"ask": "sort", "column": grid.columns.index(name)}, None)
 
 
 @pytest.mark.repeats(after=2)

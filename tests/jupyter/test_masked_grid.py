@@ -18,7 +18,7 @@ pytest.importorskip("anywidget")
 
 from snapkit.jupyter.grid import Grid
 
-from .test_copied_order import run_code, sort_by
+from .controls import run_code, sort_by
 from .widget_texts import texts
 
 SECRETS = [f"5ec2e7{number * 7 % 10}0-0000-4000-8000-00000000000{number}" for number in range(8)]
@@ -49,7 +49,7 @@ def keys_of(grid: Grid) -> str:
 #: Runs each code in a process that has other masks, and prints the keys of its rows, or its error.
 RUN = """
 import json, sys, snapkit
-from tests.jupyter.test_copied_order import run_code
+from tests.jupyter.controls import run_code
 for code in json.load(sys.stdin):
     try:
         print("".join(run_code(code).index))

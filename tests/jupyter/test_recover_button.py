@@ -3,7 +3,6 @@
 Each version of the job, the policy and the variable `web` has a word that names it, such as `mark-good`.
 """
 
-import html
 import re
 import shutil
 from pathlib import Path
@@ -19,6 +18,7 @@ from snapkit.jupyter.changes_browser import BACKWARDS, NO_VERSION
 from snapkit.jupyter.recover_button import version_before
 from tests._internal.raftlog.disks import unpacked
 from tests.conftest import path_of
+from tests.jupyter.controls import control, select, text_of
 from tests.support import agents, damage
 
 pytest.importorskip("ipywidgets")
@@ -87,28 +87,8 @@ def series(tmp_path_factory):
         return stage(snapkit.Client(cluster.address, token=cluster.token), tmp_path_factory.mktemp("web") / "backups")
 
 
-def widgets(widget):
-    yield widget
-    for child in getattr(widget, "children", ()):
-        yield from widgets(child)
-
-
-def control(widget, label):
-    return next(each for each in widgets(widget) if getattr(each, "description", "").startswith(label))
-
-
-def text_of(widget):
-    markup = " ".join(each.value for each in widgets(widget) if isinstance(getattr(each, "value", None), str))
-    return html.unescape(re.sub(r"<[^>]*>", "", markup.replace("</div>", "\n")))
-
-
 def marks(text):
     return re.findall(r"mark-(\w+)", text)
-
-
-def select(browser, position):
-    place = browser.grid.positions.tolist().index(position)
-    browser.grid._receive(None, {"ask": "choose", "version": browser.grid._version, "place": place}, None)
 
 
 def select_web(browser, table, view="objects", text=""):

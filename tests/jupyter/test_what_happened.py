@@ -23,7 +23,7 @@ pytest.importorskip("anywidget")
 from snapkit.jupyter.changes_browser import ChangesBrowser
 from snapkit.jupyter.viewer import show, write_notebook
 
-from . import test_viewer
+from . import controls
 from .widget_texts import texts
 
 DAYS = [f"week/{day}.snap" for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
@@ -68,7 +68,7 @@ def from_the_button(name: str) -> ChangesBrowser:
     made = []
     create = explorer._what_happened
     explorer._what_happened = lambda: made.append(create()) or made[0]
-    test_viewer.buttons(explorer.widget)["What happened"].click()
+    controls.buttons(explorer.widget)["What happened"].click()
     assert explorer.object.children == (made[0].widget,)
     return made[0]
 
@@ -121,7 +121,7 @@ def test_a_quiet_week_beside_a_damaged_file_is_incomplete_too() -> None:
     browser = show("week", view="first")
     assert browser.view.value == "actions"
     assert "Triage: incomplete" in browser._header.value
-    assert "Skipped week" in json.loads(Path(test_viewer.run(write_notebook())).read_text())["cells"][0]["source"]
+    assert "Skipped week" in json.loads(Path(controls.run(write_notebook())).read_text())["cells"][0]["source"]
     assert browser.case.path == Path("case.jsonl")
 
 

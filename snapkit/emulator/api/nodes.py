@@ -45,7 +45,8 @@ def _node_stub(api: Api, request: Request) -> Stub:
         result["Drain"] = node_.get("DrainStrategy") is not None
         result["Attributes"] = {"os.name": attributes.get("os.name", "")} if os else None
         if resources:
-            result["NodeResources"] = _whole_node(api, node_["ID"]).get("NodeResources")
+            whole = api.computed_row("nodes", api.rows("nodes", ID=node_["ID"])[-1])
+            result["NodeResources"] = _without_buses(whole).get("NodeResources")
         else:
             result["NodeResources"] = result["ReservedResources"] = None
         return result
@@ -107,15 +108,14 @@ def node_allocations(api: Api, request: Request) -> Response:
 @route("/node/{id}")
 def node(api: Api, request: Request) -> Response:
     authorize(request.acl.allow_node("read"))
-    node_ = _whole_node(api, request.path["id"])
+    node_ = _without_buses(api.computed("nodes", request.path["id"], missing="node not found"))
     node_["SecretID"] = ""  # Nomad never returns it
     # With the node's own address, the nomad command and the web UI would send their token to a real node.
     node_ |= {"HTTPAddr": api.server.http, "TLSEnabled": api.server.tls}
     return Response(node_, node_["ModifyIndex"])
 
 
-def _whole_node(api: Api, node_id: str) -> Object:
-    node_ = api.computed("nodes", node_id, missing="node not found")
+def _without_buses(node_: Object) -> Object:
     topology = ((node_.get("NodeResources") or {}).get("Processors") or {}).get("Topology") or {}
     topology.pop("BusAssociativity", None)  # the API omits it
     return node_

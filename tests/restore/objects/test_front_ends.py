@@ -16,7 +16,7 @@ from snapkit.restore.objects.recovery_result import Origin, Recovery, Step
 from snapkit.runbooks.verdict import StepFailedError
 from tests.cli import run
 from tests.conftest import ROOT, path_of
-from tests.jupyter.test_recover_button import control, select, text_of
+from tests.jupyter.controls import control, select, text_of
 from tests.restore.accidents import ACCIDENTS, RELEASES, STAGING, live, night
 from tests.support import agents
 
