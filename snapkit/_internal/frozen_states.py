@@ -118,14 +118,6 @@ def _is_same_cluster(one: Save, other: Save) -> bool:
     return one.cluster_id == other.cluster_id and not one.servers.isdisjoint(other.servers)
 
 
-def state_times(saves: Sequence[Save]) -> dict[str, int]:
-    """Return the time of each backup's state, by path."""
-    times = {save.path: save.time for save in saves}
-    for state in frozen_states(saves):
-        times |= {save.path: state.since for save in state.saves}
-    return times
-
-
 def outdated_paths(saves: Iterable[Save]) -> frozenset[str]:
     """Return the paths of the backups without which the order of the times is also the order of the states."""
     return frozenset[str]().union(*(state.outdated for state in frozen_states(saves)))

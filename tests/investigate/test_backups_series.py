@@ -131,6 +131,7 @@ def test_newest_says_what_was_not_examined():
     with snapkit.Backups(WEEK, newest=2) as backups:
         assert "3 older" in repr(backups)
         assert "`newest` excludes 3 older backups" in snapkit.triage(backups).to_text()
+        assert "`newest` excludes 3 older backups" in snapkit.triage(*backups).to_text()
         assert "monday.snap" in first_screen(backups.handout().to_html())
     with snapkit.Backups(WEEK) as backups:
         assert (len(backups), "older" in backups.triage().to_text()) == (5, False)

@@ -21,6 +21,7 @@ from snapkit.errors import NotInSnapshotError, SnapshotError, SourceError, Targe
 from snapkit.snapshot import export as export_module
 from snapkit.snapshot.export import export
 from snapkit.snapshot.masked_jobs import REFUSED_FIELD
+from snapkit.snapshot.snapshot import DEFAULT_LISTS
 from tests.support import samples
 
 Open = Callable[[str], snapkit.Snapshot]
@@ -115,6 +116,8 @@ def test_every_table_is_exported_as_it_is_shown(archive: str, form: str, opened:
             flags = {name for row in ours for name in row if row[name] in ("true", "false")}
             words = {"1": "true", "0": "false"}
             theirs = [{n: words.get(v, v) if n in flags else v for n, v in row.items()} for row in theirs]
+        for name in DEFAULT_LISTS.get(table, ()):  # An export keeps Nomad's null, where a frame has an empty list.
+            theirs = [row | {name: row[name] or "[]"} for row in theirs]
         assert theirs == ours
 
 

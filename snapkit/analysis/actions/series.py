@@ -23,9 +23,9 @@ from snapkit.snapshot import Snapshot, Snapshots, enter_snapshots
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.series_arguments import OpenSeries, SnapshotList, list_series
 
-#: The files behind a series, the oldest first: a weak reference to a member, a left-out backup, or the name of a
-#: damaged file.
-_Origin: TypeAlias = list[ref[Snapshot] | Snapshot | str]
+#: The files behind a series, the oldest first: the number of those that were not opened, a weak reference to a member,
+#: a left-out backup, or the name of a damaged file.
+_Origin: TypeAlias = list[int | ref[Snapshot] | Snapshot | str]
 #: The origin of each member of a `Backups`. An entry lives as long as its snapshot, which can outlive the `Backups`.
 _ORIGINS: WeakKeyDictionary[Snapshot, _Origin] = WeakKeyDictionary()
 
@@ -150,6 +150,7 @@ def series_of(files: Sequence[Snapshot | str], *, older: int = 0, notes_left_out
     skipped = dict.fromkeys([*_skipped_among(snapshots), *lost, *(each for each in files if isinstance(each, str))])
     kept = [each for each in snapshots if each not in skipped]
     left_out = [each for each in skipped if isinstance(each, Snapshot)]
+    older += sum(each for each in skipped if isinstance(each, int))
     return Series(kept, None, left_out, [each for each in skipped if isinstance(each, str)], older)
 
 
@@ -158,11 +159,12 @@ def remember_origin(series: Series, files: Sequence[Snapshot | str]) -> None:
 
     `files` are those from which the series was made, the oldest first.
     """
-    origin: _Origin = [each if isinstance(each, str) or each in series.left_out else ref(each) for each in files]
+    origin: _Origin = [series.older]
+    origin += [each if isinstance(each, str) or each in series.left_out else ref(each) for each in files]
     _ORIGINS.update(dict.fromkeys(series, origin))
 
 
-def _skipped_among(snapshots: Sequence[Snapshot]) -> Iterator[Snapshot | str]:
+def _skipped_among(snapshots: Sequence[Snapshot]) -> Iterator[Snapshot | str | int]:
     """Yield what a `Backups` has skipped between some of its members, or all of it if no member is missing."""
     given = set(snapshots)
     origins = {id(origin): origin for origin in map(_ORIGINS.get, snapshots) if origin}
