@@ -128,7 +128,7 @@ def test_which_tasks_use_which_vault_roles(snap):
 def test_which_tokens_never_expire(snap):
     answer = snap.table("acl_tokens", ["Name", "Policies", "ExpirationTime"]).query("ExpirationTime.isna()")
 
-    expected = {token["Name"]: token["Policies"] for token in API["tokens"] if not token.get("ExpirationTime")}
+    expected = {token["Name"]: token["Policies"] or [] for token in API["tokens"] if not token.get("ExpirationTime")}
     assert dict(zip(answer.Name, answer.Policies, strict=True)) == expected
     assert len(expected) == 3
 

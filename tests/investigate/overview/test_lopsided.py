@@ -42,7 +42,7 @@ def overview_of(**tables: list[Record]) -> Overview:
 
 
 def names(result: Overview) -> list[str]:
-    return [row.link[2] for row in result.parts[0].rows]
+    return [row.link[2] for row in result.parts[0]._first_rows]
 
 
 @pytest.mark.parametrize(("word", "block"), [("dispatch", "ParameterizedJob"), ("periodic", "Periodic")])
