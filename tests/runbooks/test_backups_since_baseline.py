@@ -83,10 +83,10 @@ def test_a_source_that_cannot_be_used_is_no_complete_answer(cluster, parameters)
 
 
 def test_a_backup_whose_records_cannot_be_read_does_not_hide_the_others(cluster, monkeypatch):
-    def plan(snapshots, **options):
+    def plan(snapshots, *options):
         if any(each.meta.source.endswith("3.snap") for each in snapshots):
             raise snapkit.SnapshotError("A record is damaged.")
-        return real(snapshots, **options)
+        return real(snapshots, *options)
 
     real = backups_since_baseline.plan_rotation
     monkeypatch.setattr(backups_since_baseline, "plan_rotation", plan)

@@ -17,6 +17,13 @@ from .stored_files import FRIDAY, entries_of, written_by
 pytestmark = pytest.mark.usefixtures("stored")
 
 
+@pytest.fixture
+def stored_values(monkeypatch):
+    """The fields that Nomad's API computes were empty in earlier exports. Other tests compare them with that API."""
+    monkeypatch.setattr("snapkit.snapshot.computed_fields._COMPUTED", {})
+
+
+@pytest.mark.usefixtures("stored_values")
 @pytest.mark.parametrize("name", ["acl_policies.csv", "acl_policies.jsonl", "acl_policies.parquet"])
 @written_by("0.1.0-2")
 def test_an_exported_table_is_the_same_today(name):
@@ -33,6 +40,7 @@ def test_an_exported_table_is_the_same_today(name):
         assert Path(f"new-{name}").read_bytes() == Path(name).read_bytes()
 
 
+@pytest.mark.usefixtures("stored_values")
 @written_by("0.1.0-2")
 def test_an_exported_database_is_the_same_today(stored):
     def content(table: str, file: sqlite3.Connection) -> pd.DataFrame:
