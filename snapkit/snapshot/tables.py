@@ -253,10 +253,9 @@ def _scalar_column(packed: bytes, field: Field, mask: Mask) -> pa.Array:
         masked = [value and mask(value) for value in map(_require_bytes, unpack(packed))]
         return pa.array(masked, TEXT).cast(SCALARS[kind])
     if field.type.content == "address" and mask is not None:
-        addresses = map(_require_bytes, unpack(packed))
-        return pa.array(
-            [value if value is None else shown_text(value, field.type, mask, False) for value in addresses], TEXT
-        )
+        addresses = list(map(_require_bytes, unpack(packed)))
+        shown = {value: shown_text(value, field.type, mask, False) for value in set(addresses) if value is not None}
+        return pa.array([value if value is None else shown[value] for value in addresses], TEXT)
     if kind == "string":
         texts = pa.array(unpack_texts(packed), TEXT)
         return _mask_credentials(texts, mask, free_text=field.type.content == "free")
@@ -291,7 +290,7 @@ def _mask_credentials(texts: pa.Array, mask: Mask, free_text: bool) -> pa.Array:
 
 def _require_bytes(value: Any) -> bytes | None:
     """Return the value, or raise a TypeError if it is neither bytes nor None."""
-    if not isinstance(value, bytes | None):
+    if value is not None and not isinstance(value, bytes):
         raise TypeError(f"a {type(value).__name__} is not a byte string")  # without the value, which may be a secret
     return value
 
