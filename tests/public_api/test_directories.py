@@ -8,7 +8,7 @@ import os
 import re
 import warnings
 from collections.abc import Callable
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
 from unittest import mock
@@ -17,6 +17,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.actions import Series
+from snapkit.analysis.actions.discarded_backups import discarded
 from snapkit.errors import SnapshotError
 from snapkit.jupyter.changes_browser import what_happened
 from tests.cli import run
@@ -266,3 +267,11 @@ def test_all_front_ends_read_the_same_backups_in_the_same_order(name, kind, tmp_
     expected = getattr(case, kind)
     wrong = [f"{title}: {nights}" for title, nights in found.items() if nights != expected]
     assert not wrong, "\n".join([f"expected: {expected}", *wrong])
+
+
+@pytest.mark.essential
+def test_a_backup_from_the_future_does_not_revive_the_servers_that_were_lost():
+    backups = {number: night(number) for number in (10, 11)} | from_the_future() | restored()
+    with ExitStack() as stack:
+        by_number = {number: stack.enter_context(snapkit.open(backups[number])) for number in (5, 10, 11, 13)}
+        assert discarded(by_number.values()) == [by_number[11]]
