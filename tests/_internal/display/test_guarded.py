@@ -484,6 +484,7 @@ def test_duckdb_groups_by_masks_and_refuses_to_compare_them_with_text():
                 database.sql(f'SELECT count(*) FROM t WHERE "Env.RACK" {test}').fetchall()
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize("text", ["=1+1", "#N/A", "#DIV/0!", "#NAME?"])
 def test_no_sheet_has_a_formula_or_an_error_cell(text):
     openpyxl = pytest.importorskip("openpyxl")
