@@ -98,7 +98,7 @@ class RecordReader:
             path: The field to show first.
             trail: The records whose links led to this one.
         """
-        value = self._snapshot.at(record.table, record.position, reveal=self._reveal)
+        value = self._snapshot._as_in_api(record.table, record.position, reveal=self._reveal)
         for job in (value, value.get("Job")):
             if isinstance(job, dict) and isinstance(job.get(REFUSED_FIELD), str):  # Nobody can submit a tree.
                 del job[REFUSED_FIELD]

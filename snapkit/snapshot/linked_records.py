@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class LinkIndex:
-    """The numbers of a snapshot's records. Each part is filled on first use, so `get()` in a loop stays linear."""
+    """The numbers of a snapshot's records. Each part is filled on first use, so a loop over objects stays linear."""
 
     by_key: dict[str, dict[tuple[Any, ...], int]] = field(default_factory=dict)  # by table
     damaged: set[str] = field(default_factory=set)  # the tables in `by_key` of which a record was skipped

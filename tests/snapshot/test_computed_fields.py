@@ -134,8 +134,8 @@ def test_all_surfaces_have_the_value_of_the_api(table: str, path: str, expected:
         assert list(map(found, column.astype(object).where(column.notna(), None))) == wanted
         snapkit.export(snap, file.with_suffix(".jsonl"), tables=[table], reveal=True)
         surfaces = {
-            "get": [snap.get(table, key, reveal=True) for key in column.index],
-            "at": [snap.at(table, position, reveal=True) for position in range(len(column))],
+            "key": [snap._as_in_api(table, (key,), reveal=True) for key in column.index],
+            "position": [snap._as_in_api(table, position, reveal=True) for position in range(len(column))],
             "export": list(map(json.loads, file.with_suffix(".jsonl").read_text().splitlines())),
         }
     for name, records in surfaces.items():
@@ -157,7 +157,12 @@ def test_default_and_flat_tables_have_computed_values(file: Path, open_: Open) -
 def test_objects_and_records_stay_as_they_are_stored(file: Path, open_: Open) -> None:
     snap = open_(file)
     assert next(snap.objects("acl_tokens"))["Roles"] == STATE["acl_tokens"][0]["Roles"]
-    assert snap._stored("job_submissions", "n", "run", 3)["VariableFlags"] == {"image": "a%2Fb%3A1+x"}
+    assert snap.get("job_submissions", "n", "run", 3, reveal=True)["VariableFlags"] == {"image": "a%2Fb%3A1+x"}
+    assert snap.get("acl_tokens", "t1")["Roles"] == STATE["acl_tokens"][0]["Roles"]
+
+
+def test_an_object_has_its_payload_decompressed(file: Path, open_: Open) -> None:
+    assert base64.b64decode(open_(file).get("jobs", "n", "run", reveal=True)["Payload"]) == PAYLOAD
 
 
 def test_tokens_and_roles_have_their_policies_by_default(file: Path, open_: Open) -> None:
@@ -211,7 +216,7 @@ def test_a_row_has_the_nearest_evaluations_of_a_long_chain_and_an_object_has_all
     earlier = [each["ID"] for each in reversed(chain[:-1])]
     with pytest.warns(UserWarning, match="nearest 20"):
         assert snap.table("evals", ["RelatedEvals.ID"]).iloc[-1, 0] == earlier[:-1]
-    assert [stub["ID"] for stub in snap.get("evals", chain[-1]["ID"])["RelatedEvals"]] == earlier
+    assert [stub["ID"] for stub in snap._as_in_api("evals", len(chain) - 1, reveal=False)["RelatedEvals"]] == earlier
     whole = open_(samples.archive({"evals": chain[:-1]})).table("evals", ["RelatedEvals"])  # without a warning
     assert len(whole.iloc[-1, 0]) == MAX_RELATED_EVALS
 
@@ -226,7 +231,7 @@ def test_a_payload_has_the_same_mask_in_a_search(file: Path, open_: Open) -> Non
 def test_flags_that_the_server_did_not_encode_stay(open_: Open) -> None:
     submission = STATE["job_submissions"][0] | {"VariableFlags": {"sum": "1+1"}}
     snap = open_(samples.archive({"job_submissions": [submission]}))
-    assert snap.at("job_submissions", 0, reveal=True)["VariableFlags"] == {"sum": "1+1"}
+    assert snap._as_in_api("job_submissions", 0, reveal=True)["VariableFlags"] == {"sum": "1+1"}
 
 
 @pytest.mark.essential
@@ -252,7 +257,7 @@ def test_computed_values_are_masked_like_their_sources(open_: Open) -> None:
     snap = open_(samples.archive(state))
 
     def shown(reveal: bool) -> str:
-        objects = [snap.at(table, 0, reveal=reveal) for table in state]
+        objects = [snap._as_in_api(table, 0, reveal=reveal) for table in state]
         return repr([objects, [snap.arrow(table, nested=True, reveal=reveal).to_pylist() for table in state]])
 
     revealed, masked = shown(True), shown(False)
@@ -290,7 +295,9 @@ def test_an_odd_record_never_stops_an_object_from_being_shown(odd: Any) -> None:
         with snapkit.open(samples.archive(STATE | {changed: [*rest, *with_odd_value(first, odd)[1:]]})) as snap:
             for table in STATE:
                 count = len(list(snap.raw(table)))
-                assert len([snap.at(table, position) for position in range(count)]) >= len(STATE[table])
+                assert len([snap._as_in_api(table, position, reveal=False) for position in range(count)]) >= len(
+                    STATE[table]
+                )
 
 
 def test_a_request_for_the_items_of_variables_says_how_to_decrypt_them(file: Path, open_: Open) -> None:

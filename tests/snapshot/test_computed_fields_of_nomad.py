@@ -83,7 +83,7 @@ def test_computed_fields_are_those_of_the_api(each_release: str, tmp_path: Path)
         with api.snapshot() as snap:
 
             def compare(table: str, key: Any, endpoint: str, *paths: str) -> None:
-                assert_same(snap.get(table, key, reveal=True), api.get(endpoint), *paths)
+                assert_same(snap._as_in_api(table, (key,), reveal=True), api.get(endpoint), *paths)
 
             compare("acl_tokens", token, f"acl/token/{token}", "Roles")
             compare("acl_policies", "read", "acl/policy/read", "RulesJSON.Namespaces", "RulesJSON.Node")
@@ -113,8 +113,8 @@ def test_csi_volumes_and_plugins_are_those_of_the_api(tmp_path: Path) -> None:
         api.send("PUT", "operator/snapshot", data=backup.read_bytes())
         [plugin] = snap.csi_plugins.index
         stubs = [f"Allocations.{name}" for name in ("ID", "JobType", "JobVersion", "TaskStates", "ModifyTime")]
-        assert_same(snap.get("csi_plugins", plugin, reveal=True), api.get(f"plugin/csi/{plugin}"), *stubs)
+        assert_same(snap._as_in_api("csi_plugins", (plugin,), reveal=True), api.get(f"plugin/csi/{plugin}"), *stubs)
         assert len(snap.csi_volumes)
         for namespace, volume in snap.csi_volumes.index:
             nomads = api.get(f"volume/csi/{volume}?namespace={namespace}")
-            assert_same(snap.get("csi_volumes", namespace, volume), nomads, *FROM_PLUGIN)
+            assert_same(snap._as_in_api("csi_volumes", (namespace, volume), reveal=False), nomads, *FROM_PLUGIN)
