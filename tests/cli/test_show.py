@@ -192,7 +192,7 @@ def test_a_single_object_is_selected_by_its_key(table: str, key: Any, opened: Op
         key = first if isinstance(first, tuple) else (first,)
     if key:
         found = json.loads(output_of("show", MONDAY, table, *key, "--reveal"))
-        assert found == shown(MONDAY, table, *key, "--reveal") == snap.get(table, *key, reveal=True)
+        assert found == shown(MONDAY, table, *key, "--reveal") == snap._as_in_api(table, key, reveal=True)
 
 
 def test_an_object_is_printed_as_nomad_s_json() -> None:
