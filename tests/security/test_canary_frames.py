@@ -55,7 +55,7 @@ SHAPES = {
     "a masked part": "t.assign(c=t.Command)",
     "pandas' own frame": "pd.DataFrame(t)",
     "objects": "pd.DataFrame(t[['c', 'Command', 'n']].astype({'c': object, 'Command': object}))",
-    "categories": "t[['c', 'n']].astype({'c': 'category'})",
+    "categories": "t[['c', 'n']].assign(c=pd.Categorical(t.c))",
     "an index": "t.dropna(subset='c').set_index('c', drop=False).rename_axis('key')[['c', 'n']]",
     "levels and labels": "t.groupby(['JobID', 'Command', 'c']).n.sum().unstack().assign(c=t.c.iloc[0], n=1)",
     "collections": "t.groupby('n').c.agg(c='unique', s=set, t=tuple).reset_index()",

@@ -114,6 +114,10 @@ class _WholeMask(Masked):
     __len__ = __int__ = __float__ = refuse_masked
 
 
+# If Python or Arrow refuses a mask, as in `cell[:4]` or `",".join(cells)`, its error has only the name of the type.
+_WholeMask.__name__ = "mask (needs reveal=True)"
+
+
 class _MaskedStr(Masked, str):  # type: ignore[misc]
     """A text with a masked part, whose rest programs read, or the result of `astype(str)`."""
 

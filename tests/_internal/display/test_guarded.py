@@ -3,6 +3,7 @@
 import copy
 import io
 import json
+import re
 import sqlite3
 from contextlib import closing
 from functools import cache
@@ -133,7 +134,6 @@ ANSWERED = """
     f.dropna().astype({'c': str}).groupby('c').size()
     f.dropna().astype({'c': str}).merge(own, on='c')
     s.astype(object) == x
-    s.astype('category') == x
     f.convert_dtypes().c.isin([x])
     f.infer_objects().c == x
     s.dropna() + '!' == x + '!'
@@ -238,6 +238,7 @@ REFUSED = """
     s.dropna().astype(int)
     s.astype(float)
     s.astype('Int64')
+    s.astype('category').str.contains('west')
     s.astype('datetime64[ns]')
     s.mean()
     f.melt('n').value.str.split('-')
@@ -257,7 +258,7 @@ def names(column, reveal):
     f = s.to_frame().assign(n=range(len(s)), g=[("a", "b")[number % 2] for number in range(len(s))])
     own = pd.DataFrame({"c": [x, y, "nowhere"], "owner": ["ann", "bob", "eve"]})
     text = snapkit.plain(real.rename("c").where(real.index != 1, "other")).c
-    return {"f": f, "s": f.c, "x": x, "y": y, "own": own, "text": text, "pd": pd, "np": np, "copy": copy}
+    return {"f": f, "s": f.c, "x": x, "y": y, "own": own, "text": text, "pd": pd, "np": np, "re": re, "copy": copy}
 
 
 def contents(result):
@@ -302,6 +303,21 @@ def test_a_whole_mask_is_not_read_as_text():
             racks.map(read)
     with pytest.raises(snapkit.SnapshotError, match="reveal=True"):
         pd.to_numeric(racks, errors="coerce")
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    "code",
+    [
+        "s.dropna().map(lambda v: v[:4])",
+        "s.dropna().map(lambda v: bool(re.match('west', v)))",
+        "f.dropna().groupby('g').c.agg(','.join)",
+        "own.c.astype('string[pyarrow]').isin(s.dropna())",
+    ],
+)
+def test_an_error_of_python_or_arrow_names_the_way_on(code):
+    assert "reveal=True" in outcome(code, "a path", False)
+    assert isinstance(outcome(code, "a path", True), list)
 
 
 @pytest.mark.parametrize(
