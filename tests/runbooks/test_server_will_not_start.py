@@ -154,6 +154,7 @@ def test_a_backup_that_is_newer_than_the_disk_is_rescued_instead(tmp_path: Path)
 
 @pytest.mark.repeats(after=1)
 @pytest.mark.nomad
+@pytest.mark.filterwarnings("ignore:.*Newer writes can't be counted")  # The test has damaged the log.
 @pytest.mark.parametrize(
     ("release", "damage", "variable", "jobs"),
     [("1.11.3", "freelist", "three", 44), ("1.7.7", "newest-leaf", "two", 15)],
