@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator
-from typing import Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+
+if TYPE_CHECKING:
+    from duckdb import DuckDBPyConnection as Connection
 
 Node: TypeAlias = dict[str, Any]
 
@@ -128,6 +132,18 @@ def _keys_in(path: str) -> tuple[str, ...]:
     """Return the keys in the argument of `->>`, which is one key or a path such as `$.Tasks[0].Name`."""
     steps = re.findall(r'"([^"]*)"|\[[^]]*\]|([^.\[$/]+)', path) if path.startswith(("$", "/")) else [(path, "")]
     return tuple(quoted or name for quoted, name in steps if quoted or (name and not name.isdigit()))
+
+
+def parse(connection: Connection, query: str) -> Any:
+    """Return the syntax tree of a SELECT."""
+    [(serialized,)] = connection.execute("SELECT json_serialize_sql(?)", [query]).fetchall()
+    return json.loads(serialized)
+
+
+def to_sql(connection: Connection, tree: Any) -> str:
+    """Return the SELECT that a syntax tree describes."""
+    [(query,)] = connection.execute("SELECT json_deserialize_sql(?::JSON)", [json.dumps(tree)]).fetchall()
+    return str(query)
 
 
 def walk(tree: Any) -> Iterator[Node]:
