@@ -5,8 +5,8 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
-from snapkit.investigate.fleet.sql_syntax import Node, literal_text, operands, parse, to_sql, walk
-from snapkit.snapshot.condition_operators import version_key
+from snapkit.investigate.fleet.sql_syntax import Node, literal_text, operands, parse, string_literals, to_sql, walk
+from snapkit.snapshot.condition_operators import quantity_of, version_key
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
@@ -42,7 +42,7 @@ def with_version_order(connection: Connection, query: str) -> str:
 def _compares_with_version(node: Node) -> bool:
     if node.get("class") not in ("COMPARISON", "BETWEEN") or node["type"] not in _TESTS:
         return False
-    return any("." in text and version_key(text) for text in map(literal_text, operands(node)))
+    return any(version_key(literal_text(each)) for operand in operands(node) for each in string_literals(operand))
 
 
 def _replace(node: Node, replacement: Node) -> None:
@@ -52,8 +52,8 @@ def _replace(node: Node, replacement: Node) -> None:
 
 @lru_cache(maxsize=4096)
 def _version_order(left: str | None, right: str | None) -> int | None:
-    """Return -1, 0 or 1 for two versions. None unless one has three parts: `1.5` and `1.25` may be numbers."""
-    if left is None or right is None or max(left.count("."), right.count(".")) < 2:
+    """Return -1, 0 or 1 for two versions, and None for other values. Two such as `1.5` and `1.25` are numbers."""
+    if left is None or right is None or version_key(left) is None or version_key(right) is None:
         return None
-    first, second = version_key(left), version_key(right)
-    return None if first is None or second is None else (first > second) - (first < second)
+    key: Any = version_key if None in (quantity_of(left), quantity_of(right)) else quantity_of
+    return int(key(left) > key(right)) - int(key(left) < key(right))
