@@ -14,11 +14,12 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from snapkit._internal.files import open_regular, path_is_dir, path_is_file, read_errors
+from snapkit._internal.files import lock, open_regular, path_is_dir, path_is_file, read_errors
 from snapkit._internal.raftlog.entries import RAFT_DB, WAL
 from snapkit.archive.model import DEFAULT_LIMITS, Limits, ReadOptions
 from snapkit.archive.raft_snapshots import PEERS_INFO, read_copy, read_copy_meta
@@ -76,6 +77,14 @@ class DataDirectory:
             ]
         states = [_saved_state(folder, ReadOptions(None, limits)) for folder in folders]
         return sorted(states, key=lambda state: (state.meta.get("Term", 0), state.index, state.path), reverse=True)
+
+    def is_in_use(self) -> bool:
+        """Whether a running server holds BoltDB's lock on the log. A network share may not show that lock."""
+        for database in (self.raft / RAFT_DB, self.raft / WAL / "wal-meta.db"):
+            with suppress(OSError, SourceError), open_regular(database, follow_links=True) as file:
+                if not lock(file.fileno(), shared=True):
+                    return True
+        return False
 
     def gossip_addresses(self) -> dict[str, list[str]]:
         """Return the addresses that this server has seen for each server, by name, oldest first."""

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit._internal.files import lock
 from snapkit.restore.objects.older_states import open_from_log
 from tests._internal.raftlog.servers import data_directory
 from tests.cli import failed, output_of, run
@@ -66,3 +67,19 @@ def test_a_preview_that_can_displace_its_source_says_to_copy_that(selection, is_
         ran = run("recover", data_directory("v2.0.5"), *selection, "--dry-run", "--json")
     for text in (ran.err, " ".join(json.loads(ran.out)["Notes"])):
         assert ("first copy it" in text) == is_warned
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize("log", ["raft.db", "wal/wal-meta.db"])
+def test_a_preview_does_not_displace_the_raft_snapshots_of_a_running_server(log, tmp_path, monkeypatch):
+    copy = shutil.copytree(data_directory("v2.0.5"), tmp_path / "data")
+    [snapshots] = copy.rglob("snapshots")
+    database = snapshots.parent / log
+    database.parent.mkdir(exist_ok=True)
+    with live(path_of("v2.0.5/friday")), database.open("ab") as held:
+        assert lock(held.fileno())  # as BoltDB does
+        monkeypatch.setattr(snapkit.Client, "snapshot", lambda *_: pytest.fail("A snapshot was fetched."))
+        for source in (copy, *snapshots.iterdir()):
+            ran = run("recover", source, "--changed", "namespaces", "--dry-run")
+            assert (ran.status, "A running server uses" in ran.err) == (2, True)
+        assert run("recover", copy, "namespaces/shop", "--dry-run").status == 0
