@@ -26,6 +26,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from snapkit._internal.files import folder_in_use
+from snapkit._internal.parameters import normalize_arguments
 from snapkit.client.guard import DELETE, KEEP
 from snapkit.errors import SnapshotError
 
@@ -72,6 +73,7 @@ class Agent:
 
     @property
     def is_running(self) -> bool:
+        """Whether its process is alive."""
         return hasattr(self, "process") and self.process.poll() is None
 
     @property
@@ -108,6 +110,7 @@ class Agent:
                 message = f"The Nomad binary {self.nomad} can't be run ({error.strerror})"
                 raise SnapshotError(message, "", "Use a binary for this machine") from error
 
+    @normalize_arguments
     def stop(self, *, graceful: bool = False) -> None:
         """End the agent, by default like a crash. The tasks of a client keep running."""
         if not self.is_running:

@@ -31,7 +31,7 @@ def sizes(snapshot: Snapshot, by: By = "table") -> pd.DataFrame:
     """Return the largest parts of the state, the largest first.
 
     Args:
-        snapshot: The open snapshot.
+        snapshot: Anything that `open()` accepts, or an open Snapshot (which stays open).
         by: How to group the state. This determines the index of the result:
 
             - `table`: Table.
