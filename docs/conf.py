@@ -1,10 +1,11 @@
-"""Sphinx configuration for `make docs`. The options of the commands are generated from the code."""
+"""Sphinx configuration for `make docs`. It generates the commands' options and the Python reference's entries."""
 
 from __future__ import annotations
 
 import inspect
 import re
 import shutil
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -103,6 +104,18 @@ def copy_outside(app: Sphinx, error: Exception | None) -> None:
             shutil.copyfile(ROOT / name, target)
 
 
+def add_python_entries(app: Sphinx, docname: str, source: list[str]) -> None:
+    """Replace the index of the Python reference with the entries."""
+    if docname != "reference/python":
+        return
+    sys.path.append(str(ROOT))
+    from docs.generate import MARK
+    from docs.python_reference import python_entries
+
+    source[0] = source[0].partition(MARK)[0] + python_entries()
+    app.env.note_reread()  # A docstring can change while the page does not.
+
+
 PAGE_LINK = re.compile(r"\]\(([\w/-]+)\.md[#)]")
 #: The index does not link to the answers, because the learners' copy of the manual lacks them.
 ANSWERS = "reference/course-answers"
@@ -117,7 +130,7 @@ def add_navigation(app: Sphinx, docname: str, source: list[str]) -> None:
     for section in sections:
         heading, _, text = section.partition("\n")
         links[heading] = PAGE_LINK.findall(text)
-    links["Reference"] += ["changelog", ANSWERS]
+    links["Reference"] += ["options", "changelog", ANSWERS]
     home = {page: heading for heading, pages in links.items() for page in pages}  # the last section that links to it
     for heading, pages in links.items():
         entries = "\n".join(page for page in dict.fromkeys(pages) if home[page] == heading)
@@ -129,5 +142,6 @@ def setup(app: Sphinx) -> None:
     for language in ("cron", "hcl"):  # Pygments' HCL lexer supports only Terraform
         app.add_lexer(language, TextLexer)
     app.connect("source-read", add_navigation)
+    app.connect("source-read", add_python_entries)
     app.connect("source-read", link_outside)
     app.connect("build-finished", copy_outside)

@@ -64,19 +64,19 @@ def rule_tables() -> str:
     return "\n".join(lines) + "\n"
 
 
-def python_entries() -> str:
-    """Return the signature and the description of each public name."""
+def python_names() -> str:
+    """Return the index of the Python reference."""
     sys.path.append(str(DOCS.parent))
-    from docs.python_reference import python_reference
+    from docs.python_reference import python_index
 
-    return python_reference()
+    return python_index()
 
 
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
     "reference/checks.md": partial(check_tables, "snapkit.checks"),
     "reference/preflight.md": partial(check_tables, "snapkit.restore"),
-    "reference/python.md": python_entries,
+    "reference/python.md": python_names,
     "reference/triage-rules.md": rule_tables,
 }
 

@@ -1,4 +1,7 @@
-"""Renders the names in `python_names.py` as Markdown, from their signatures and docstrings."""
+"""Renders the names in `python_names.py` as Markdown, from their signatures and docstrings.
+
+The repository has only the index. The HTML manual has the entries, under the same headings.
+"""
 
 from __future__ import annotations
 
@@ -7,30 +10,46 @@ import inspect
 import re
 import sys
 import textwrap
-from collections.abc import Iterator
-from dataclasses import is_dataclass
+from collections.abc import Callable, Iterator
 from functools import cache, cached_property
 from pkgutil import resolve_name
-from typing import Any, is_typeddict
+from typing import Any
 
-from docs.python_names import CORE, INTERNAL, RESULTS, SECTIONS
+from docs.python_names import INTERNAL, MEMBERS, SECTIONS
 
 WIDTH = 88  # columns of a signature
-LISTS = {"Args": "Parameters", "Attributes": "Attributes", "Raises": "Raises"}  # a docstring's section -> its title
+LISTS = {"Args": "Parameters", "Raises": "Raises"}  # a docstring's section -> its title
 
 
-def python_reference() -> str:
-    """Return the contents, and an entry for each name."""
-    contents = ["| topic | names in `snapkit` |", "| --- | --- |"]
+def python_index() -> str:
+    """Return the contents, and the first paragraph on each name."""
+    return _page(lambda path: _summary(resolve_name(path)))
+
+
+def python_entries() -> str:
+    """Return the contents, and the entry of each name."""
+    return _page(entry)
+
+
+def entry(path: str) -> str:
+    """Return the signature and the description of a function, or of a class and its chosen members."""
+    value = resolve_name(path)
+    name = path.rpartition(".")[2]
+    if inspect.isclass(value):
+        return "\n\n".join(_class_blocks(name, value))
+    return "\n\n".join([_code(_signature(name, value)), *_description(value)])
+
+
+def _page(text_of: Callable[[str], str]) -> str:
+    contents = ["| task | names in `snapkit` |", "| --- | --- |"]
     blocks = []
     for heading, modules in SECTIONS.items():
-        names = list(_paths_in(modules))
-        links = [_link(name) for name in names if name.count(".") == 1]
-        if links:
-            contents.append(f"| {heading} | {', '.join(links)} |")
+        paths = list(_paths_in(modules))
+        contents.append(f"| {heading} | {', '.join(_link(path) for path in paths if path.count('.') == 1)} |")
         blocks.append(f"## {heading}")
-        for name in names:
-            blocks += _entry(name, is_core=heading == CORE)
+        for path in paths:
+            anchor = f'<a id="{_anchor(path)}"></a>'  # JupyterLab derives another anchor from the heading.
+            blocks += [anchor, f"### {path}", text_of(path)]
     return "\n" + "\n\n".join(["\n".join(contents), *blocks]) + "\n"
 
 
@@ -54,40 +73,29 @@ def _anchor(path: str) -> str:
     return path.replace(".", "").lower()
 
 
-def _entry(path: str, is_core: bool) -> Iterator[str]:
-    value = resolve_name(path)
-    name = path.rpartition(".")[2]
-    yield f'<a id="{_anchor(path)}"></a>'  # JupyterLab derives another anchor from the heading.
-    yield f"### {path}"
-    if inspect.isclass(value):
-        yield from _class_blocks(name, value, is_core)
-    else:
-        yield _code(_signature(name, value))
-        yield from _description(value)
-
-
 # -- classes
 
 
-def _class_blocks(name: str, cls: type, is_core: bool) -> Iterator[str]:
-    """Yield the description of a class. Outside the core, a member has only its signature and its summary."""
-    constructor = cls.__init__
-    is_result = name in RESULTS or issubclass(cls, Exception)
-    has_constructor = inspect.isfunction(constructor) and not is_dataclass(cls) and not is_result
-    if has_constructor:
-        yield _code(_signature(f"class {name}", constructor).removesuffix(" -> None"))
+def _class_blocks(name: str, cls: type) -> Iterator[str]:
+    """Yield the description of a class, a list of its simple members, and a section for each of the others."""
+    members = MEMBERS.get(name, "").split()
+    if has_constructor := "__init__" in members:
+        members.remove("__init__")
+        yield _code(_signature(f"class {name}", cls.__init__).removesuffix(" -> None"))
     yield from _description(cls)
-    if has_constructor and "__init__" in vars(cls):
-        yield from _description(constructor)
-    for base in _bases(cls):
-        if base in _paths_by_object():
-            yield f"It extends {_link(_paths_by_object()[base])}."
+    if bases := [base for base in _lineage(cls)[1:] if base in _paths_by_object()]:
+        yield f"It extends {_link(_paths_by_object()[bases[0]])}."
+    if has_constructor:
+        yield from _description(cls.__init__)
 
-    items = list(_fields(cls))
-    sections = []
-    for member, value in _members(cls).items():
-        has_details = "\n\n" in value.__doc__
-        if is_core and has_details:
+    items, sections = [], []
+    for member in members:
+        value = inspect.getattr_static(cls, member, None)
+        if isinstance(value, classmethod | staticmethod):
+            value = value.__func__
+        if not (inspect.isfunction(value) or isinstance(value, property | cached_property)):
+            items.append(_attribute(cls, member))
+        elif "\n\n" in value.__doc__:
             sections += [f"#### {name}.{member}", _code(_signature(member, value)), *_description(value)]
         else:
             items.append(f"- `{_signature(member, value, sys.maxsize)}`: {_summary(value)}")
@@ -95,25 +103,6 @@ def _class_blocks(name: str, cls: type, is_core: bool) -> Iterator[str]:
         yield "**Members**"
         yield "\n".join(items)
     yield from sections
-
-
-def _members(cls: type) -> dict[str, Any]:
-    """Return the public methods and properties that have a docstring, and the steps that a runbook inherits."""
-    members = {}
-    for base in cls.__bases__:
-        if base not in _paths_by_object():
-            members |= {name: value for name, value in _members(base).items() if _is_step(value)}
-    for name, value in vars(cls).items():
-        if isinstance(value, classmethod | staticmethod):
-            value = value.__func__
-        is_member = inspect.isfunction(value) or isinstance(value, property | cached_property)
-        if is_member and value.__doc__ and not name.startswith("_"):
-            members[name] = value
-    return members
-
-
-def _is_step(member: Any) -> bool:
-    return hasattr(member, "__wrapped__") and inspect.signature(member).return_annotation == "Verdict"
 
 
 @cache
@@ -124,40 +113,43 @@ def _source(cls: type) -> tuple[ast.ClassDef, list[str]]:
     return node, text.splitlines()
 
 
-def _bases(cls: type) -> list[Any]:
-    """Return the bases that the definition names. A TypedDict does not keep them."""
+def _lineage(cls: type) -> list[type]:
+    """Return a class and its ancestors in snapkit, from the source, because a TypedDict does not keep its bases."""
     definition, _ = _source(cls)
     namespace = vars(sys.modules[cls.__module__])
-    return [namespace.get(ast.unparse(base)) for base in definition.bases]
+    lineage = [cls]
+    for node in definition.bases:
+        base = namespace.get(ast.unparse(node))
+        if inspect.isclass(base) and base.__module__.startswith("snapkit."):
+            lineage += _lineage(base)
+    return lineage
 
 
-def _fields(cls: type) -> Iterator[str]:
-    """Yield a list item for each field of a record, and for each other attribute that has a `#:` comment."""
-    for base in filter(is_typeddict, _bases(cls)):
-        if base not in _paths_by_object():
-            yield from _fields(base)
-    definition, lines = _source(cls)
-    is_record = is_dataclass(cls) or issubclass(cls, tuple | dict)
-    for node in ast.walk(definition):
-        if not isinstance(node, ast.Assign | ast.AnnAssign):
-            continue
-        target = node.target if isinstance(node, ast.AnnAssign) else node.targets[0]
-        name = ast.unparse(target).removeprefix("self.")
-        is_field = is_record and isinstance(node, ast.AnnAssign) and node in definition.body
-        comment = _comment(node, lines, "#:?" if is_field else "#:")
-        is_in_docstring = re.search(rf"^ +{re.escape(name)}: ", cls.__doc__ or "", re.M)
-        if name.startswith("_") or is_in_docstring or not (is_field or comment):
-            continue
-        if isinstance(node, ast.AnnAssign):
-            name += f": {ast.unparse(node.annotation)}"
-        if is_field and node.value is not None and not isinstance(node.value, ast.Call):
-            name += f" = {ast.unparse(node.value)}"
-        yield f"- `{name}`: {_prose(comment)}" if comment else f"- `{name}`"
+def _attribute(cls: type, name: str) -> str:
+    """Return the list item of an attribute. Its text is from `Attributes` in a docstring, or else from its comment."""
+    attributes = "\n".join(inspect.cleandoc(each.__doc__ or "").partition("Attributes:")[2] for each in _lineage(cls))
+    described = re.search(rf"^    {name}: (.+(?:\n {{8}}.+)*)", attributes, re.M)
+    for owner in _lineage(cls):
+        definition, lines = _source(owner)
+        for node in ast.walk(definition):
+            if not isinstance(node, ast.Assign | ast.AnnAssign):
+                continue
+            target = node.target if isinstance(node, ast.AnnAssign) else node.targets[0]
+            is_field = node in definition.body
+            targets = target.elts if isinstance(target, ast.Tuple) else [target]
+            if (name if is_field else f"self.{name}") not in map(ast.unparse, targets):
+                continue
+            label = f"{name}: {ast.unparse(node.annotation)}" if isinstance(node, ast.AnnAssign) else name
+            if is_field and node.value is not None and not isinstance(node.value, ast.Call):
+                label += f" = {ast.unparse(node.value)}"
+            text = described[1] if described else _comment(node, lines)
+            return f"- `{label}`: {_prose(text)}" if text else f"- `{label}`"
+    raise LookupError(f"{cls.__name__} has no member {name}.")
 
 
-def _comment(node: ast.stmt, lines: list[str], mark: str) -> str:
+def _comment(node: ast.stmt, lines: list[str]) -> str:
     """Return the comment after an assignment, or else the `#:` lines above it."""
-    if found := re.search(rf"  {mark} (?!type:|noqa)(.+)", lines[node.end_lineno - 1]):
+    if found := re.search(r"  #:? (?!type:|noqa)(.+)", lines[node.end_lineno - 1]):
         return found[1]
     above: list[str] = []
     for line in reversed(lines[: node.lineno - 1]):
@@ -222,18 +214,26 @@ def _description(value: Any) -> Iterator[str]:
         introduction, has_example, example = block.partition("::\n\n")
         first_line, _, rest = block.partition("\n")
         section = first_line.removesuffix(":")
+        if section == "Attributes":  # `_attribute()` reads those that the entry shows.
+            continue
         if has_example:
             yield f"{_prose(introduction)}:"
             yield _code(textwrap.dedent(example))
         elif section in LISTS:
             yield f"**{LISTS[section]}**"
             items = [item.partition(":") for item in re.split(r"\n(?=\S)", textwrap.dedent(rest))]
-            yield "\n".join(f"- `{name}`: {_prose(meaning)}" for name, _, meaning in items)
+            hidden = INTERNAL.get(getattr(value, "__name__", ""), ())
+            yield "\n".join(f"- `{name}`: {_item_text(meaning)}" for name, _, meaning in items if name not in hidden)
         elif section in ("Returns", "Yields"):
             yield f"**{section}**"
             yield from _paragraphs(textwrap.dedent(rest))
         else:
             yield from _paragraphs(block)
+
+
+def _item_text(text: str) -> str:
+    """Return the text of a list item, which can end with a list of its own."""
+    return "\n  - ".join(map(_prose, re.split(r"\n\s+- ", text)))
 
 
 def _paragraphs(text: str) -> Iterator[str]:

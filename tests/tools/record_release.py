@@ -6,8 +6,10 @@ Run `python -m tests.tools.record_release` on the commit that is released, and e
 import re
 
 import snapkit
+from docs.python_names import MEMBERS
+from docs.python_reference import entry
 from tests.conftest import ROOT, path_of
-from tests.public_api.surface import PARTS_OF, RECORDED, commands
+from tests.public_api.surface import PARTS_OF, RECORDED, commands, parts_of_name
 from tests.support.reference import documented_names
 
 NOT_FOR_USERS = ("design", "maintenance", "style", "testing")
@@ -30,10 +32,30 @@ WITH_JSON = (
 
 
 def shown_words():
-    """Return the words in the code and the code spans of the user docs."""
+    """Return the words in the code of the user docs, with the entries that only the HTML manual has."""
     pages = [ROOT / "README.md", *(page for page in ROOT.glob("docs/**/*.md") if page.stem not in NOT_FOR_USERS)]
-    text = "\n".join(page.read_text(encoding="utf-8") for page in pages)
+    texts = [*(page.read_text(encoding="utf-8") for page in pages), *map(entry, documented_names())]
+    return words_in_code("\n".join(texts))
+
+
+def words_in_code(text):
     return set(re.findall(r"\w+", " ".join(re.findall(r"```.+?```|`[^`\n]+`", text, re.S))))
+
+
+def listed_parts(name):
+    """Return the parameters and the members that the entry of a name in the Python reference shows."""
+    members = MEMBERS.get(name.rpartition(".")[2], "").split()
+    words = words_in_code(entry(name))
+    listed = set()
+    for part in parts_of_name(name):
+        member, _, parameter = part.removesuffix("=").rpartition(".")
+        if not part.endswith("="):
+            is_listed = part in members
+        else:
+            is_listed = parameter in words and (not member or member in members)
+        if is_listed:
+            listed.add(part)
+    return listed
 
 
 def lines():
@@ -43,7 +65,7 @@ def lines():
     words = shown_words()
     for kind, parts_of in PARTS_OF.items():
         for subject in subjects[kind]:
-            parts = parts_of(subject)
+            parts = listed_parts(subject) if kind == "name" else parts_of(subject)
             if kind != "command":  # Its help shows every option.
                 parts = {part for part in parts if words.issuperset(re.findall(r"\w+", part))}
             yield f"{kind}\t{subject}\t{' '.join(sorted(parts))}".rstrip()
