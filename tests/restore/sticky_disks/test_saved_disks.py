@@ -351,9 +351,21 @@ def test_a_rollback_records_the_current_disk_and_gives_the_waived_one_to_nobody(
 
 
 @pytest.mark.essential
+@pytest.mark.parametrize("is_sticky", [True, False])
+def test_a_rollback_of_an_unreadable_state_stops_if_a_job_has_a_sticky_disk(recovery, is_sticky):
+    recovery.release("db", sticky=is_sticky)
+    recovery.is_rollback = True
+    recovery.upload()
+    errors = check_rollback(recovery.session, None)
+    assert [error.check for error in errors] == ([DATA_LOST] if is_sticky else [])
+    assert all("default/db" in error.message and f"--accept {DATA_LOST}" in error.advice for error in errors)
+
+
+@pytest.mark.essential
 def test_a_rollback_of_an_unreadable_state_returns_the_saved_disks_unless_they_are_stale(undo):
     restored_with(undo, OLD, OTHER)
-    check_rollback(undo.session, None)
+    undo.session.run.accepts = [DATA_LOST]
+    assert check_rollback(undo.session, None) == []
     assert undo.session.disk_record.disks == (OLD._replace(to_node="n0", target=TARGET),)
     undo.journal.end("rolled back", "")
     assert inherited_record(undo.journal.entries, undo.session.sent) == DiskRecord()
