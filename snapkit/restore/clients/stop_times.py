@@ -1,5 +1,7 @@
 """Computes how long a client can take to stop allocations that the servers no longer list.
 
+Only the client knows its `max_kill_timeout`, so the result can be longer than necessary.
+
 Source: killTasks in Nomad's client/allocrunner/alloc_runner.go, and destroyAllocRunner in client/gc.go.
 """
 

@@ -1,4 +1,7 @@
-"""Refuses a backup that has changes which a restore of the cluster has discarded since."""
+"""Refuses a backup that has changes which a restore of the cluster has discarded since.
+
+A restore goes unnoticed if it only deleted objects, or if its objects have all changed since.
+"""
 
 from __future__ import annotations
 
