@@ -17,7 +17,7 @@ MAX_COMPARISONS = 500_000  # of two patterns, in one scope
 
 
 class TooComplexError(Exception):
-    """Rules overlap in too many ways."""
+    """Rules overlap in too many ways. Each of them then counts as a possible gain, and no loss is listed."""
 
 
 class Budget:

@@ -2,6 +2,9 @@
 
 A client sends its whole node whenever a field changes. A snapshot has the last of these registrations, and a Raft log
 has each one. Node events record the other actions.
+
+A snapshot does not record when a field changed, so the change gets the index of the node's last write, although it may
+be older. The log has its exact time, but no token.
 """
 
 from __future__ import annotations

@@ -102,7 +102,10 @@ def _absent_servers(outage: Outage) -> Iterator[Diagnosis]:
 
 
 def _expired_tokens(outage: Outage) -> Iterator[Diagnosis]:
-    """Yield the tokens that expired after a task last started well, and before it first failed."""
+    """Yield the tokens that expired after a task last started well, and before it first failed.
+
+    A token in a variable is found only if the snapshots have its root key: not before Nomad 1.9, and not with a KMS.
+    """
     failure = outage.first_failure or Attempt(ended=outage.first_bad.time)
     for held in InputComparison(outage, failure).held_tokens():
         if outage.failures and all(each.task != held.task for each in outage.failures):

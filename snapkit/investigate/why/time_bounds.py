@@ -2,6 +2,13 @@
 
 Nomad deletes an ended allocation after an hour, so a start is often known only to lie between two snapshots. The time
 of a cause or a trigger is never used instead: the job may have failed before it, or long after.
+
+The records leave two cases in which the start is wrong:
+
+- A task was rescheduled, recovered and failed again, and no snapshot has the allocation that worked. The outage then
+  dates from the earlier failure, and a change in between is left out.
+- A periodic run hung, but ended before a snapshot showed that, and the next run hangs too. The outage then dates from
+  the second run, and a change in between is a likely cause.
 """
 
 from __future__ import annotations
