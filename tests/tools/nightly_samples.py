@@ -7,9 +7,8 @@ do: deadlines are in the future, and some times are rounded down to seconds. dat
 from __future__ import annotations
 
 import argparse
-import re
 import uuid
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime, time, timedelta
@@ -19,20 +18,19 @@ from typing import Any
 
 import snapkit
 from snapkit._internal.bundled import shared
-from snapkit._internal.schema.codec import GoTime, from_json, go_time, items_of, moment_field, unpack
-from snapkit._internal.schema.types import TYPES, RecordType, Type
+from snapkit._internal.schema.codec import moment_field, unpack
+from snapkit._internal.schema.types import TYPES, RecordType
 from snapkit.archive.model import created_milliseconds
 from snapkit.archive.writing import write
 from snapkit.snapshot.edit import Record, edited
+from snapkit.training.moved_times import as_go_time, with_times
 
 MILLISECOND = 10**6
 SECOND = 10**9
 MINUTE = 60 * SECOND
-UNITS = {"ns": 1, "s": SECOND}
 DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday")
 BACKUP_TIME = time(23)  # before midnight, so that Tuesday's changes are in tuesday.snap
 TOKEN_TTL = 7 * 24 * 60 * MINUTE  # no token expired during a recording, so none may expire during its week
-CHILD_JOB_TIME = re.compile(rb"(/(?:periodic|dispatch)-)(\d{10})")
 NODE_NAME_FIELDS = {"nodes": b"Name", "allocs": b"NodeName"}
 #: The status of a record whose deadline the leader still waits for.
 WAITING = {"evals": b"pending", "deployments": b"running"}
@@ -67,35 +65,6 @@ WEEKS = {
         node_names={b"client0": b"app-1", b"client1": b"gpu-1", b"client2": b"app-2"},
     ),
 }
-
-
-def with_times(value: Any, type_: Type, move: Callable[[int], int], unit: str = "") -> Any:
-    """Return a copy of an unpacked value with each time replaced. `move` takes and returns Unix nanoseconds."""
-    if not value:
-        return value
-    if isinstance(value, dict | list):
-        copy = value.copy()
-        for item in items_of(value, type_):
-            item_unit = item.field.time_unit if item.field else ""
-            copy[item.key] = with_times(item.value, item.type, move, item_unit)
-        return copy
-    if unit:
-        return move(value * UNITS[unit]) // UNITS[unit]
-    if type_.kind == "time" and not go_time(value).is_zero:
-        return _as_go_time(move(go_time(value).unix_nanoseconds))
-    if type_.kind == "string":
-        return CHILD_JOB_TIME.sub(partial(_child_job_id, move), value)
-    return value
-
-
-def _child_job_id(move: Callable[[int], int], match: re.Match[bytes]) -> bytes:
-    seconds = move(int(match[2]) * SECOND) // SECOND
-    return b"%s%d" % (match[1], seconds)
-
-
-def _as_go_time(nanoseconds: int) -> bytes:
-    text = str(GoTime(*divmod(nanoseconds, SECOND)))
-    return from_json(text, Type("time"))
 
 
 def times_in(record: Record, kind: RecordType) -> list[int]:
@@ -159,7 +128,7 @@ def _change(week: Week, moved: Mapping[int, int], kind: RecordType, record: Reco
         record[name_field] = week.node_names[record[name_field]]
     if kind.table == "acl_tokens" and record[b"ExpirationTTL"]:
         record[b"ExpirationTTL"] = TOKEN_TTL
-        record[b"ExpirationTime"] = _as_go_time(moment_field(record[b"CreateTime"]) + TOKEN_TTL)
+        record[b"ExpirationTime"] = as_go_time(moment_field(record[b"CreateTime"]) + TOKEN_TTL)
     if kind.table == "cluster_metadata":
         # With one ID, `snapkit fleet` would take the recording and its copy for one cluster.
         recorded_id = uuid.UUID(record[b"ClusterID"].decode())
