@@ -55,7 +55,7 @@ class TimePlot:
                 self._canvas.text(middle, self.top - 11, label, "ink", SMALL, "center")
                 free_until = middle - half
 
-    def periods(self, y: float, periods: Sequence[tuple[int, int]], colour: str) -> None:
+    def periods(self, y: float, periods: Sequence[tuple[int, int]], colour: str, width: float = 3) -> None:
         """Draw a line for each period. Lines that overlap are merged, so that the image stays small."""
         pixel = (self.end - self.start) // int(self.right - self.left)
         merged: list[list[int]] = []
@@ -68,10 +68,12 @@ class TimePlot:
                 merged.append([start, end])
         if merged:
             starts, ends = days(merged).T
-            self.axes.hlines([y] * len(merged), starts, ends, color=PAINT[colour], linewidth=3 * POINT)
+            self.axes.hlines([y] * len(merged), starts, ends, color=PAINT[colour], linewidth=width * POINT)
 
-    def dots(self, y: float, times: Sequence[int], colour: str, *, is_filled: bool = True) -> None:
-        """Draw a dot for each time. Times that are a few pixels apart share a larger dot."""
+    def dots(
+        self, y: float, times: Sequence[int], colour: str, *, is_filled: bool = True, sizes: tuple[int, int] = (9, 20)
+    ) -> None:
+        """Draw a dot for each time. Times that are a few pixels apart share a larger dot, within `sizes` in pixels."""
         if not times:
             return
         positions = np.sort(days(times))
@@ -79,7 +81,7 @@ class TimePlot:
         slots = ((positions - start) / (end - start) * (self.right - self.left)) // DOT_SLOT
         _, firsts, counts = np.unique(slots, return_index=True, return_counts=True)
         medians = positions[firsts + counts // 2]
-        diameters = np.minimum(9 + 1.1 * np.log2(counts), 20) * POINT
+        diameters = np.minimum(sizes[0] + 1.1 * np.log2(counts), sizes[1]) * POINT
         style: dict[str, Any] = {"color": PAINT[colour], "edgecolor": PAINT["paper"], "linewidth": POINT}
         if not is_filled:
             style = {"color": PAINT["paper"], "edgecolor": PAINT[colour], "linewidth": 1.5 * POINT}

@@ -30,6 +30,13 @@ COLUMNS = {
     "Token": "str", "Action": "str", "TimeEarliest": TIME, "TimeLatest": TIME, "Finding": "Int64", "Severity": "str"
 }  # fmt: skip
 SEVERITIES = ("error", "warning", "note")
+#: The severities, their colour, their smallest and largest dot, and the width of their lines. Errors stand out most.
+MARK_STYLES = (
+    (("", "note"), "faint", (7, 11), 3),
+    (("warning",), "change", (12, 14), 5),
+    (("error",), "change", (16, 18), 8),
+)
+MIN_LINE = 16  # pixels. A shorter period is a dot, because its line would be hard to see
 INDENT = 34  # pixels before an action, for the number of its finding
 _UUID = re.compile(r"\b([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}\b")
 
@@ -59,8 +66,10 @@ def token_chart(
 ) -> Chart:
     """Return a chart of user actions, with a lane for each token. The most suspicious token is first.
 
-    A dot is an exact time, and a line is the period in which an action happened. The findings of `triage()` are
-    coloured, and have their numbers. Without a log, only job registrations and node drains have a known token.
+    A dot is an exact time or a very short period, and a line is a longer period in which an action happened. The
+    findings of `triage()` are larger and coloured, and have their numbers.
+
+    Without a log, only job registrations and node drains have a known token.
 
     Args:
         snapshots: A directory, a pattern, a list, a `Backups`, or single snapshots of one cluster, in any order.
@@ -99,7 +108,7 @@ def token_chart(
             _draw_label(canvas, y, row, text_width)
             _draw_marks(canvas, plot, y, row.marks)
         plot.mark_snapshots(taken)
-        return canvas.legend(plot.bottom + AXIS_HEIGHT, _legend_keys(marks))
+        return canvas.legend(plot.bottom + AXIS_HEIGHT, _legend_keys(plot, marks))
 
     return canvas_chart(draw, _chart_title(marks), subtitle, data)
 
@@ -201,20 +210,31 @@ def _draw_label(canvas: Canvas, y: float, row: TokenRow, width: float) -> None:
 def _draw_marks(canvas: Canvas, plot: TimePlot, y: float, marks: Sequence[ActionMark]) -> None:
     if marks:
         canvas.rule((plot.left, y), (plot.right, y), "wash", 2)
-    for severities, colour in ((("", "note"), "faint"), (("warning",), "change"), (("error",), "change")):
-        periods = [(mark.earliest, mark.latest) for mark in marks if mark.severity in severities]
-        exact = [earliest for earliest, latest in periods if earliest == latest]
-        plot.periods(y, [(earliest, latest) for earliest, latest in periods if earliest != latest], colour)
-        plot.dots(y, exact, colour, is_filled="warning" not in severities)
+    for severities, colour, sizes, line_width in MARK_STYLES:
+        times, periods = [], []
+        for mark in marks:
+            if mark.severity not in severities:
+                continue
+            if _is_dot(plot, mark):
+                times.append((mark.earliest + mark.latest) // 2)
+            else:
+                periods.append((mark.earliest, mark.latest))
+        plot.periods(y, periods, colour, line_width)
+        plot.dots(y, times, colour, is_filled="warning" not in severities, sizes=sizes)
 
 
-def _legend_keys(marks: Sequence[ActionMark]) -> list[Key]:
+def _is_dot(plot: TimePlot, mark: ActionMark) -> bool:
+    return plot.x(mark.latest) - plot.x(mark.earliest) < MIN_LINE
+
+
+def _legend_keys(plot: TimePlot, marks: Sequence[ActionMark]) -> list[Key]:
     keys = []
     for severity in SEVERITIES:
         if any(mark.severity == severity for mark in marks):
             keys.append(Key(severity, "soft" if severity == "note" else "change", "o", is_filled=severity == "error"))
-    if any(mark.earliest == mark.latest for mark in marks):
-        keys.append(Key("exact time (larger: more actions)", "faint", "o"))
-    if any(mark.earliest != mark.latest for mark in marks):
+    is_dot = [_is_dot(plot, mark) for mark in marks]
+    if any(is_dot):
+        keys.append(Key("at this time (larger: more actions)", "faint", "o"))
+    if not all(is_dot):
         keys.append(Key("sometime in this period", "faint", "line"))
     return keys

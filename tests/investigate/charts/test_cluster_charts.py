@@ -6,6 +6,8 @@ from functools import cache
 from xml.etree import ElementTree as ET
 
 import pytest
+from matplotlib.collections import PathCollection
+from matplotlib.colors import to_hex
 
 import snapkit
 from snapkit._internal.display.theme import LIGHT
@@ -189,6 +191,19 @@ def test_the_intruder_has_the_first_lane():
     number = texts[texts.index("registered job default/metrics-agent") + 1]
     assert number in labels(chart, LIGHT["paper"]), "an urgent finding has a filled number"
     assert repr(chart).endswith("4 by svc-metrics>")
+
+
+def test_errors_are_the_largest_dots_of_the_token_chart():
+    figure = snapkit.token_chart(DATA / "nightly/intrusion").figure
+    sizes = {LIGHT["change"]: [], LIGHT["paper"]: [], LIGHT["faint"]: []}  # by the colour inside a dot
+    for axes in figure.axes:
+        for dots in axes.collections:
+            if isinstance(dots, PathCollection):
+                sizes[to_hex(dots.get_facecolor()[0])].extend(dots.get_sizes())
+    errors, warnings, others = sizes.values()
+    assert len(errors) == 3, "the policy's two changes are periods of a few seconds"
+    assert min(errors) > max(warnings)
+    assert min(warnings) > max(others)
 
 
 def test_1000_tokens_share_lanes_and_lose_no_action():
