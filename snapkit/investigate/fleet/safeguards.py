@@ -1,6 +1,21 @@
 """Finds the backups that no retention rule may delete.
 
-`docs/reference/retention.md` lists the same rules for operators.
+With `retention_decisions.py`, `exempt_files.py` and `set_aside.py`, these files stay:
+
+1. The newest good backup of each cluster, of each generation of servers, and of each directory.
+2. The proof that two clones are different clusters. If a standby saved last on Tuesday, that backup stays, with one
+   of production from before it and one from after it.
+3. Copies, such as redacted ones, if there are originals. Also a duplicate of the newest good backup, or of a retained
+   backup in another directory, and `FILE.age` beside a retained `FILE`.
+4. Good files with one snapshot ID and different content.
+5. A file dated in the future, or whose time contradicts its Raft index. If five nightly backups have the indexes 10,
+   20, 5, 30 and 40, the third stays: as few files as possible count as misdated.
+6. A file that can't be read, whose time or cluster is unknown, that is in another cluster's directory, or that only
+   `--target` rejects.
+7. In a directory, files that are not named `*.snap` or `*.snap.age`. Also a bundle, even if a glob matches it.
+8. The first and the last backup of a frozen state, for `PROOF_PERIOD` after the last. The repeats of that state
+   displace no other backup. A repeat is deleted if the rule would not keep it as an ordinary backup.
+9. A file that was set aside, and the target of a symlink.
 """
 
 from __future__ import annotations

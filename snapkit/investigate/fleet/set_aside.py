@@ -1,6 +1,15 @@
 """Finds the backups that somebody has set aside, so that pruning leaves them alone.
 
-A directory named `keep` is a promise of the manual. The other marks are a safety net.
+A directory named `keep` is a promise of the manual. The other marks are a safety net:
+
+    manual/2026-11-03.snap             the path has a word such as `manual`, `hold` or `weekly`
+    1.9.7.snap                         the name is unique, and has no date, ID or number above 99
+    vault-migration-2026-11-03.snap    the words of the name occur on one day only, while other names recur
+    before-acl-change-2026-11-03.snap  the name has `before` or `after`, and its words occur on at most three days
+
+They don't protect a file that looks scheduled. If a schedule writes `archive/DATE.snap` each night, these files are
+pruned. So is a file that differs from a scheduled name only in an ID, or that has another host's name and the usual
+time of day. Once `before-deploy-DATE.snap` is saved on a fourth day, all four files count as scheduled.
 """
 
 from __future__ import annotations
