@@ -28,6 +28,7 @@ def rows(changes):
     return list(changes.actions[["Action", "KeyText", "Description"]].itertuples(index=False, name=None))
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     ("pair", "options", "flags"),
     [

@@ -49,7 +49,6 @@ def skipped(*arguments):
     return [int(each.meta.source[-6]) for each in series.left_out], [int(name[-6]) for name in series.damaged]
 
 
-@pytest.mark.essential
 def test_the_members_give_the_same_answer_as_the_backups(backups):
     whole = snapkit.triage(backups)
     assert any(finding.is_left_out for finding in whole.finding_list)

@@ -322,7 +322,6 @@ def test_a_stored_notebook_shows_a_page(
     assert cluster.token not in static["text/html"]
 
 
-@pytest.mark.essential
 def test_a_rollback_names_a_write_after_its_preview(cluster: ServedCluster, tmp_path: Path) -> None:
     steps = wizard(cluster, tmp_path)
     steps.plan_button.click()

@@ -46,6 +46,7 @@ def confirm(wizard, button):
     button.click()
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("words", [LOCK_OUT, "ANOTHER CLUSTER", "NOT A BACKUP"])
 def test_a_restore_goes_on_after_its_warning(client, words, monkeypatch):
     backup = THURSDAY

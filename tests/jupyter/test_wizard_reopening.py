@@ -83,7 +83,7 @@ def test_a_restore_that_removed_the_token_is_found(client):
     assert (status(again), again.outcome.state_ok) == ("restored", True)
 
 
-@pytest.mark.essential
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("case", ["another backup", "old", "replaced", "mistyped journal"])
 def test_another_restore_is_only_named(client, journal, case, tmp_path, monkeypatch):
     if case == "old":

@@ -117,6 +117,7 @@ def test_a_later_step_does_not_hide_that_an_earlier_one_had_another_baseline(cli
     assert "your change of `baseline`" in book.variables["run"].finish().todo[0]
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize(
     "change", [f"objects = [{DB!r}]", "backup = Path(backup)", "objects = objects * 2; run.plan(sorted(objects), True)"]
 )

@@ -83,6 +83,7 @@ def test_with_confirm_the_plan_refuses_until_its_error_is_accepted(check, cluste
     assert is_uploaded(run.restore)
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("check", WARNINGS)
 def test_a_person_who_has_the_warning_in_the_prompt_goes_on(check, cluster, prompts, monkeypatch):
     run = connected(snapkit.RestoreCluster, cluster, backup=backup_with(check, cluster, monkeypatch))

@@ -76,7 +76,6 @@ def interrupted_rollback(client: Client) -> snapkit.UndoRestore:
     return second
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("written_since", [(), ("after",)])
 def test_the_summary_of_an_interrupted_rollback_names_its_losses(client: Client, written_since) -> None:
     second = interrupted_rollback(client)
@@ -127,7 +126,6 @@ def test_the_changes_of_a_rollback_stay(client: Client) -> None:
     assert f"{saved.name} can't be read" in visible(run.plan())
 
 
-@pytest.mark.essential
 def test_each_write_of_a_recovery_stays(client: Client) -> None:
     token = client.put("/v1/acl/token", {"Name": "nightly", "Type": "client", "Policies": ["deploy"]}).value
     client.save("new.snap")

@@ -177,6 +177,7 @@ def test_a_cluster_without_a_backup_is_in_each_output():
     assert 'snapkit_fleet_backups{cluster="stage",verdict="ok"} 0.0' in Path("m.prom").read_text()
 
 
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("sources", ["b", "b/**/*.snap", ["b/prod", "b/eu"]], ids=str)
 def test_a_retired_cluster_may_leave_its_directory(sources):
     build("prod/a.snap")

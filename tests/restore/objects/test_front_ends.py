@@ -186,7 +186,7 @@ FORMS = {
 }
 
 
-@pytest.mark.essential
+@pytest.mark.essential(cases=1)
 @pytest.mark.parametrize("form", FORMS)
 def test_python_chooses_among_the_backups_of_each_form(form):
     with live(ACCIDENTS / "3.snap") as client:
