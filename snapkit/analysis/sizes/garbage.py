@@ -11,6 +11,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.parameters import normalize_arguments
 from snapkit.analysis.sizes.garbage_rules import Thresholds, find_garbage
 from snapkit.errors import SnapshotError
+from snapkit.snapshot import opens_snapshots
 
 if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
@@ -19,6 +20,7 @@ __all__ = ["Thresholds", "by_table", "collectable"]
 
 
 @normalize_arguments
+@opens_snapshots
 def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thresholds | None = None) -> pd.DataFrame:
     """Return the records that garbage collection will remove if nothing changes, the earliest first.
 
@@ -27,7 +29,7 @@ def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thr
     ignores the thresholds, so it also removes the records that are not due yet.
 
     Args:
-        snapshot: The open snapshot.
+        snapshot: Anything that `open()` accepts, or an open Snapshot (which stays open).
         now: The reference time. Default: when the snapshot was taken.
         thresholds: The servers' settings, which a snapshot does not contain. Default: Nomad's defaults.
 

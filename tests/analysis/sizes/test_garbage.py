@@ -322,6 +322,7 @@ def test_the_frame_of_a_real_archive(archive: str, opened: Open) -> None:
         sizes = snap.record_bytes(table)
         assert sizes.loc[key if len(key) > 1 else key[0]] == size
     assert len(collectable(snap, thresholds=Thresholds(*[10**17] * 5))) == len(frame)
+    assert collectable(snap.meta.source).equals(frame)
     later = collectable(snap, now=pd.Timestamp("2100-01-01"))
     assert later.Now.all()
     summary = by_table(frame)
