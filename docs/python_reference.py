@@ -141,7 +141,8 @@ def _attribute(cls: type, name: str) -> str:
                 continue
             label = f"{name}: {ast.unparse(node.annotation)}" if isinstance(node, ast.AnnAssign) else name
             if is_field and node.value is not None and not isinstance(node.value, ast.Call):
-                label += f" = {ast.unparse(node.value)}"
+                default = ast.unparse(node.value)
+                label += "" if default in ("''", "()", "None", "True", "False") else f" = {default}"
             text = described[1] if described else _comment(node, lines)
             return f"- `{label}`: {_prose(text)}" if text else f"- `{label}`"
     raise LookupError(f"{cls.__name__} has no member {name}.")

@@ -68,7 +68,7 @@ def test_an_entry_has_the_signature_the_text_and_the_chosen_members() -> None:
     assert "verify(\n    src: Source,\n" in entry("snapkit.verify")
     assert snapkit.verify.__doc__.splitlines()[0] in entry("snapkit.verify")
     assert "#### Snapshot.get" in entry("snapkit.Snapshot")
-    assert "- `checks: tuple[str, ...] = ()`: The IDs of all checks that ran" in entry("snapkit.findings.Report")
+    assert "- `checks: tuple[str, ...]`: The IDs of all checks that ran" in entry("snapkit.findings.Report")
     assert re.findall(r"on_(?:input|records|snapshot)|type_bytes|as_known|- `_\w+", python_entries()) == []
 
 
