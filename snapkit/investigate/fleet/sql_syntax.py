@@ -6,6 +6,7 @@ import json
 import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator
+from itertools import takewhile
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 if TYPE_CHECKING:
@@ -15,10 +16,12 @@ Node: TypeAlias = dict[str, Any]
 
 _EXTRACTS = ("->>", "json_extract", "json_extract_string", "json_extract_path", "json_extract_path_text")
 #: The functions that return values or items of their first argument unchanged.
-_KEEP_VALUES = ("unnest", "list_extract", "array_extract", "from_json", "any_value", "list", "array_agg", "nullif")
+_KEEP_VALUES = ("unnest", "list_extract", "array_extract", "from_json", "any_value", "list", "array_agg", "nullif",
+                "min", "max")  # fmt: skip
 #: The functions that return nothing of the values in their argument.
 _IGNORE_VALUES = ("json_keys", "map_keys", "json_type", "json_exists", "json_array_length", "count", "array_length",
                   "approx_count_distinct", "list_count", "list_unique")  # fmt: skip
+_POSITION = {"class": "POSITIONAL_REFERENCE", "type": "POSITIONAL_REFERENCE", "alias": ""}
 _NULL_TESTS = ("OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL")
 EQUALITIES = ("COMPARE_EQUAL", "COMPARE_NOTEQUAL", "COMPARE_IN", "COMPARE_NOT_IN", "COMPARE_DISTINCT_FROM",
               "COMPARE_NOT_DISTINCT_FROM")  # fmt: skip
@@ -97,6 +100,24 @@ def _ignores_values(node: Node) -> bool:
     if node.get("class") == "CONJUNCTION" or node.get("type") in _NULL_TESTS or function in _IGNORE_VALUES:
         return True
     return is_comparison(node) and function not in _KEEP_VALUES
+
+
+def sort_keys(node: Node) -> Iterator[tuple[Node, Node]]:
+    """Yield each item in the ORDER BY of a SELECT or a window, with the expression that it sorts by.
+
+    In the tree, `ORDER BY ALL` becomes `ORDER BY #1, #2, …`, which means the same.
+    """
+    selected = node.get("select_list", [])
+    known = takewhile(lambda column: column["class"] != "STAR", selected)
+    columns = {str(number): column for number, column in enumerate(known, 1)}
+    clauses = [node] if node.get("class") == "WINDOW" else node.get("modifiers", ())
+    for orders in (clause["orders"] for clause in clauses if clause.get("orders")):
+        first = orders[0]["expression"]
+        if first["class"] == "STAR" and not first.get("expr") and columns and len(columns) == len(selected):
+            orders[:] = [{**orders[0], "expression": {**_POSITION, "index": int(number)}} for number in columns]
+        for item in (order["expression"] for order in orders):
+            container, key = _value_location(item) if item["class"] == "CONSTANT" else (item, "index")
+            yield item, columns.get(str(container.get(key)), item)
 
 
 def cast_type(node: Node) -> str:

@@ -1,4 +1,4 @@
-"""SQL compares a value with a version as a condition does."""
+"""SQL orders versions by value."""
 
 import itertools
 import json
@@ -8,6 +8,7 @@ import pytest
 from snapkit import Catalog, SnapshotError
 from tests.cli import output_of
 from tests.conftest import DATA
+from tests.support import samples
 
 LARGER = DATA / "larger" / "larger.snap"
 VERSIONS = ["1.9.0", "1.9.10", "1.10.0-rc.1", "1.10.0", "v1.11.3+ent"]
@@ -62,6 +63,39 @@ def test_numbers_other_text_and_null_compare_as_in_duckdb(catalog):
 @pytest.mark.essential
 def test_a_column_without_an_alias_is_named_after_the_comparison(catalog):
     assert list(catalog.sql("SELECT v < '1.9.0' FROM (SELECT '1.10.0' AS v)")) == ["(v < '1.9.0')"]
+
+
+@pytest.fixture(scope="module")
+def upgrading(tmp_path_factory):
+    """A cluster with a node of each version, and one without any."""
+    attributes = [*({"nomad.version": version} for version in VERSIONS), {}]
+    nodes = [{"ID": f"n{number}", "CreateIndex": number, "Attributes": each} for number, each in enumerate(attributes)]
+    path = tmp_path_factory.mktemp("backups") / "0.snap"
+    path.write_bytes(samples.archive({"nodes": nodes}))
+    return Catalog(path, workers=1)
+
+
+@pytest.mark.parametrize(
+    ("query", "expected"),
+    [
+        ("SELECT v FROM mixed WHERE v NOT NULL ORDER BY v", VERSIONS),
+        ("SELECT DISTINCT v FROM mixed ORDER BY 1 DESC LIMIT 2", VERSIONS[:2:-1]),
+        ("SELECT v, count(*) FROM mixed WHERE v NOT NULL GROUP BY ALL ORDER BY ALL", VERSIONS),
+        ("SELECT Attributes->>'nomad.version' AS w, count(*) FROM nodes GROUP BY 1 ORDER BY w LIMIT 5", VERSIONS),
+        ("SELECT Attributes->>'nomad.version', count(*) FROM nodes GROUP BY ALL ORDER BY 1 LIMIT 5", VERSIONS),
+        ("SELECT v AS w, count(*) AS n FROM mixed GROUP BY ALL ORDER BY n, 1 LIMIT 5", VERSIONS),
+        ("SELECT max(v), position // 2 FROM mixed GROUP BY ALL ORDER BY ALL LIMIT 2", VERSIONS[1:4:2]),
+        ("SELECT min(v) FROM mixed", VERSIONS[:1]),
+        ("SELECT max(v) FILTER (position < 4) FROM mixed", VERSIONS[3:4]),
+        ("SELECT max(v) AS newest FROM mixed GROUP BY position // 2 ORDER BY newest LIMIT 2", VERSIONS[1:4:2]),
+        ("SELECT v FROM mixed QUALIFY v = min(v) OVER ()", VERSIONS[:1]),
+        ("SELECT v FROM mixed QUALIFY rank() OVER (ORDER BY v) = 2", VERSIONS[1:2]),
+        ("SELECT v FROM mixed WHERE v < (SELECT max(v) FROM mixed WHERE position < 3) ORDER BY 1", VERSIONS[:2]),
+    ],
+)
+def test_an_attribute_with_a_version_is_ordered_by_value(upgrading, query, expected):
+    mixed = "WITH mixed AS (SELECT CreateIndex AS position, Attributes->>'nomad.version' AS v FROM nodes)"
+    assert list(upgrading.sql(f"{mixed} {query}").iloc[:, 0]) == expected
 
 
 def test_a_masked_version_is_refused(catalog):
