@@ -320,6 +320,20 @@ def test_an_error_of_python_or_arrow_names_the_way_on(code):
     assert isinstance(outcome(code, "a path", True), list)
 
 
+def test_a_pattern_that_pandas_would_apply_to_the_masks_is_refused():
+    jobs = snapshot().table("jobs", ["Version", "Meta.rack"]).reset_index()
+    for ask in (
+        lambda: jobs["Meta.rack"].replace("west", "w", regex=True),
+        lambda: jobs.replace(regex={"^west": "w"}),
+        lambda: jobs.set_index("Meta.rack").filter(like="west", axis=0),
+        lambda: jobs.groupby("Meta.rack").Version.sum().filter(regex="^west"),
+    ):
+        with pytest.raises(snapkit.SnapshotError, match="reveal=True"):
+            ask()
+    assert jobs.replace("^job", "", regex=True).ID.tolist() == list("01234567")
+    assert list(jobs.set_index("Meta.rack").filter(like="Vers")) == ["Version"]
+
+
 @pytest.mark.parametrize(
     "code",
     ["s.str[:4]", "s.str.split(n=1).str[0]", "s.str.split(n=1).str[-1]", "s.str.extract('/(r..)')", "s.str.find('r')"],
