@@ -37,7 +37,6 @@ from snapkit.emulator.server import ServedCluster
 from snapkit.snapshot.export import _DATABASES, _TABLE_FORMATS, export
 from tests import failing_jobs
 from tests.cli import run
-from tests.conftest import ROOT
 from tests.support import forge, samples
 
 FORGED, TAG = "FORGED", "<zq>"
@@ -141,12 +140,24 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 # -- the rule
 
 
+#: The text of a field may be shown if its name ends with one of these words, or with its plural.
+SHOWN_ENDINGS = """
+    Name Namespace Label Alias Class Cluster Datacenter Region Partition Peer Pool Group Task Service Node Host Device
+    Driver Provider Vendor Interface Network Volume User Role Policies Quota Issuer Audience Tag Sibling Subsystem
+    Parent Scope Segments Resource ID Accessor Allocation Deployment Eval Canaries Cert Pem Key KeyIDHeader Status State
+    Type Kind Mode Eligibility Version Paused Reconcile Operand Method Protocol Algorithm Algs Suites Function Signal
+    Family Format Hook Update Failure Check Required Optional By Op Value String Unit Perms Delim Locality Payload
+    Options Remove Distances Description Message Error Reason Notes Details Exhausted Reached Address Addresses Addr IP
+    IPv6 CIDR Gateway Port URL URI Path File Dir Dest Destination Source Server Searches SNI Link Policy Rules Raw HCL
+    Selector Target Attribute Capabilities Allowed Denied Default Affinity Mappings Claim Zone Spec Start End Reschedule
+    Hash Hmac Ciphertext Iv Data
+"""
+
+
 @cache
 def may_come_out(place: str) -> bool:
-    """Whether the threat model says that the text of a field is shown."""
-    page = (ROOT / "docs/reference/masking.md").read_text("utf-8")
-    table = page.partition("field ends with |")[2].partition("\n\n")[0]
-    words = "|".join(re.findall(r"`(\w+)`", table))
+    """Whether the text of a field may be shown."""
+    words = "|".join(SHOWN_ENDINGS.split())
     ends_so = re.search(rf"\.\w*({words})s?$", place, re.IGNORECASE) is not None
     return place == KEY or (ends_so and place not in SECRETS and "Secret" not in place.rpartition(".")[2])
 

@@ -1,4 +1,9 @@
-"""Limits the values in records. A value can take one byte in the file, and hundreds after decoding."""
+"""Limits the values in records. A value can take one byte in the file, and hundreds after decoding.
+
+The limit on all dense records together is checked for one record in each MiB, and for random records where many bytes
+can begin a list or a map. After one dense record, all records in such parts are counted. Other items are only
+estimated. Nomad writes no dense records, so the verdict on its files never varies.
+"""
 
 from __future__ import annotations
 

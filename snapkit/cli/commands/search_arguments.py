@@ -1,4 +1,9 @@
-"""Tells the text of `snapkit search` from its files, without a request. A request for the text can warn an intruder."""
+"""Tells the text of `snapkit search` from its files, without a request. A request for the text can warn an intruder.
+
+Of two arguments that look equally like snapshots, a URL in the first place is the file. So `search URL mistyped-dir`
+does request that URL. So does `search mistyped-dir URL`, which looks like `search TEXT URL`. A text that looks like a
+file can be written as `--regex '(other[.]snap)'`.
+"""
 
 from __future__ import annotations
 
