@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
@@ -16,26 +16,29 @@ from urllib.parse import quote
 
 import pandas as pd
 
-from snapkit._internal.display.html import GREEN, RED, escaped
-from snapkit._internal.files import path_is_file, relative_path
+from snapkit._internal.display.html import AMBER, GREEN, RED, escaped
+from snapkit._internal.files import relative_path
 from snapkit._internal.schema.types import table_type
 from snapkit.archive.archive_notes import note_on_copies
 from snapkit.client.client import Client
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.investigate.case import Case, Mark
+from snapkit.investigate.case_export import export_case
+from snapkit.investigate.default_case import Subject
 from snapkit.jupyter.grid import Grid, filter_rows, first_rows
 from snapkit.jupyter.widgets import (
     Displayed,
     button,
     errors_in,
-    field,
     hide_static,
     ipywidgets,
+    note_field,
     prose,
     set_visible,
     stack,
     status,
     strip,
+    with_kernel_notice,
 )
 from snapkit.snapshot import Snapshot, enter_snapshot, open_snapshot
 from snapkit.snapshot.ids import RUN
@@ -57,6 +60,7 @@ class Browser:
     object_buttons: Sequence[Any] = ()  # actions for the selected row
     object: Any  # the view that a button opened last
     case = Case()  # the file that "Add to case" writes to
+    subject = Subject()  # what the view examines, which decides its default case
     has_case = False  # whether the case bar is shown
     _case_bar: Any = None
     _copy_note = ""  # HTML above everything else, if a snapshot is a copy
@@ -64,10 +68,10 @@ class Browser:
     browse: Callable[..., Browser]
     _displayed: Displayed | None = None
     _answered: Callable[[], Any] | None = None  # what created the open view, until Back or another selection
-    _last_entry: tuple[Mark | None, Path, int] | None = None  # what "Add to case" added last, its file and its number
+    _note_id = ""  # of the note that the last click has sent
+    _last_added = 0  # the number of the entry that this view has added last
     _served: ServedCluster | None = None
     _servers: ClassVar[list[ServedCluster]] = []  # those that any browser has started
-    _exports: ClassVar[dict[Path, tuple[Path, bytes]]] = {}  # by case file: its last exported page, and the content
 
     def to_html(self) -> str:
         """Return deterministic, static HTML for a notebook without a kernel."""
@@ -106,7 +110,7 @@ class Browser:
         beside = ipywidgets().HBox(list(panes.values()))
         beside.add_class("snapkit-panes")
         self._case_bar = self._create_case_bar()
-        set_visible(self._case_bar, self.has_case)
+        self._update_case_bar()
         if self._copy_note:
             above = [prose(self._copy_note), *above]
         self.widget = stack([*above, beside, self._case_bar])
@@ -181,57 +185,78 @@ class Browser:
         self.case = case
         self.has_case = is_open or os.path.lexists(case.path)
         if self._case_bar is not None:
-            set_visible(self._case_bar, self.has_case)
+            self._update_case_bar()
 
     def _create_case_bar(self) -> Any:
         """Return a field for a note, and buttons that add the selected item to the case and export the case."""
-        self.note = field("Case", "a note on the selection")
+        self.note = note_field()
+        self.note.on_msg(self._receive_note)
         self.add_button = button("Add to case", lambda: self._do_with_case(self._add_to_case), icon="bookmark")
+        self.add_button.add_class("snapkit-add")
         self.export_button = button("Export case", lambda: self._do_with_case(self._export_case), icon="file-text-o")
-        self.case_message = prose()
-        self.note.on_msg(lambda _, message, __: message.get("event") == "submit" and self.add_button.click())  # Enter
-        self.case_page = ipywidgets().Output()  # JupyterLab opens files only from links in an output
-        return strip([self.note, self.add_button, self.export_button, self.case_message, self.case_page])
+        self.case_name = prose().add_class("snapkit-case-name")
+        self.case_message = prose().add_class("snapkit-case-result")
+        # JupyterLab opens files only from links in an output.
+        self.case_page = ipywidgets().Output().add_class("snapkit-case-result")
+        parts = [self.note, self.add_button, self.export_button, self.case_name, self.case_message, self.case_page]
+        return strip(parts).add_class("snapkit-case")
+
+    def _update_case_bar(self) -> None:
+        set_visible(self._case_bar, self.has_case)
+        if self.has_case:
+            self.note.case = str(self.case.path.absolute())
+            self.case_name.value = f'<span title="{escaped(self.note.case)}">{escaped(str(self.case.path))}</span>'
+            with suppress(SnapshotError):  # A click reports it.
+                self.note.entries = len(self.case.entries)
+
+    def _receive_note(self, _: Any, message: Mapping[str, Any], __: Any) -> None:
+        """Take the note that comes with a click, or check one that an earlier view has left (note.js)."""
+        self._note_id, text, after = message["id"], message["text"], message["after"]
+        if message["ask"] == "add":  # Both halves of a double click can send the same note.
+            self.note.value = "" if self._note_id == self.note.written else text
+            return
+        with errors_in(self.case_message):
+            # The earlier kernel may have written it, and ended before it could say so.
+            later = [] if after is None else self.case.entries[after:]
+            if written := [entry for entry in later if entry["note"] == text.strip()]:
+                self.note.written = self._note_id
+                self.case_message.value = status(f"Your last note is entry {written[0]['number']:,} of this case.")
+            else:
+                advice = "This note is not in the case yet. Select its row, and click “Add to case”."
+                self.case_message.value = status(advice, AMBER)
 
     def _do_with_case(self, step: Callable[[], str]) -> None:
         """Run a button's action, and show its message."""
+        self.case_message.value = ""
         self.case_page.outputs = ()
         with errors_in(self.case_message):
             self.case_message.value = status(step(), GREEN)
 
     def _add_to_case(self) -> str:
         mark = self.mark()
-        has_note = bool(self.note.value.strip())
         entry = mark or Mark("Note", {})
-        is_repeated = self._last_entry is not None and self._last_entry == self._entry_of(mark)
-        if has_note or not is_repeated:  # The second half of a double click finds the note cleared.
-            if mark is None and not has_note:
-                raise SnapshotError("Nothing is selected. Select a row, or write a note.")
+        has_note = bool(self.note.value.strip())
+        if mark is None and not has_note and not 0 < self._last_added == len(self.case.entries):
+            raise SnapshotError("Nothing is selected. Select a row, or write a note.")
+        # A click without a note is repeated in a double click, and by somebody who got no answer to the first one.
+        if has_note or (mark is not None and not self.case._ends_with(mark)):
             self.case.path.parent.mkdir(exist_ok=True)
             self.case.mark(entry, self.note.value)
-            self.note.value = ""
-            self._last_entry = self._entry_of(mark)
-        return f"Entry {len(self.case.entries):,} of {self.case.path}: {entry.title}"
-
-    def _entry_of(self, mark: Mark | None) -> tuple[Mark | None, Path, int]:
-        return mark, self.case.path, len(self.case.entries)
+        entries = self.case.entries
+        self._last_added = self.note.entries = len(entries)
+        self.note.value, self.note.written = "", self._note_id
+        self.note.send_state()  # even if it is unchanged, because the answer to an earlier click may have been lost
+        return f"Entry {len(entries):,} of {self.case.path}: {entries[-1]['title']}"
 
     def _export_case(self) -> str:
-        """Write the page of the case. It replaces only the previous export, and only if that is unmodified."""
-        case = self.case.path.absolute()
-        page, content = self._exports.get(case, (None, b""))
-        if page is not None and path_is_file(page) and page.read_bytes() == content:
-            self.case.save(page, overwrite=True)
-        else:
-            page, _ = write_new(str(self.case.path.with_suffix("")), ".html", self.case.save)
-        self._exports[case] = page, page.read_bytes()
+        page, remark = export_case(self.case)
         link = f'<a href="{quote(relative_path(page))}">Open {escaped(page.name)}</a>'
         data = {"text/html": link, "text/plain": str(page)}
         self.case_page.outputs = ({"output_type": "display_data", "data": data, "metadata": {}},)
-        return f"Wrote {page}"
+        return f"Wrote {page}. {remark}" if remark else f"Wrote {page}"
 
     def _ipython_display_(self) -> None:
-        self._displayed = Displayed(self.widget, self.to_html(), repr(self))
+        self._displayed = Displayed(with_kernel_notice(self.widget), self.to_html(), repr(self))
 
     def _repr_html_(self) -> str:
         """Return the static version, for a notebook without IPython, such as marimo. IPython never calls this."""

@@ -18,6 +18,7 @@ from snapkit._internal.display.dates import format_clock, format_date
 from snapkit._internal.display.html import COLOURS, RED, escaped, label, plain_line, table
 from snapkit._internal.shortening import shorten
 from snapkit.investigate.case import Examined, Mark
+from snapkit.investigate.default_case import Subject
 from snapkit.investigate.fleet.backup_metadata import Backup, created_at, day_of
 from snapkit.investigate.fleet.catalog import Catalog
 from snapkit.investigate.fleet.cluster_grouping import cluster_names
@@ -45,6 +46,8 @@ class BackupCalendar(Browser):
     def __init__(self, catalog: Catalog, keep: Keep | None = None) -> None:
         """Show the backups of a catalog. Those that the retention rule `keep` pruned do not count as missing."""
         self._backups, self._undated = _by_night(catalog)
+        if len({night.cluster for night in self._backups}) == 1:
+            self.subject = Subject(self._backups[max(self._backups)][-1].file)
         # Nights after the newest backup (an open gap) are not missing here: its date shows how old it is.
         clusters = catalog.clusters_at(datetime.now(UTC), keep)
         gaps = [(cluster.name, gap) for cluster in clusters for gap in cluster.gaps if not gap.open]

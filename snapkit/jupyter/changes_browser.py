@@ -27,6 +27,7 @@ from snapkit.diff.history import ActionTable, actions_between
 from snapkit.diff.result import Changes
 from snapkit.errors import SnapshotError
 from snapkit.investigate.case import Examined, Mark
+from snapkit.investigate.default_case import Subject
 from snapkit.investigate.nearby_backups import NearbyBackups, enter_nearby_backups
 from snapkit.investigate.triage import triage
 from snapkit.investigate.triage.result import Triage
@@ -128,6 +129,7 @@ class ChangesBrowser(Browser):
             "Who could have changed it": self._possible_actors,
             recover_label: self._recover,
         }
+        self.subject = Subject.of([comparison.changes.b, comparison.changes.a])
         self._note_copies(comparison.opened)
         self._lay_out([self._header, strip(controls)], [self.grid.widget], steps)
         buttons = dict(zip(steps, self.object_buttons, strict=True))

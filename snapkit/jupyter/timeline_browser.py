@@ -26,6 +26,7 @@ from snapkit.analysis.actions.series import series_of
 from snapkit.diff.history import ActionTable, actions_between
 from snapkit.errors import SnapshotError
 from snapkit.investigate.case import Mark, examined, source_code
+from snapkit.investigate.default_case import Subject
 from snapkit.investigate.report.timeline_svg import timeline_svg
 from snapkit.jupyter.base_browser import Browser, has_object
 from snapkit.jupyter.change_rows import changed_fields
@@ -146,6 +147,7 @@ class TimelineBrowser(Browser):
             label="Events in view",
         )
         steps = {"Show the object": self._snapshot_at_object}
+        self.subject = Subject.of([snapshot.meta for snapshot in snapshots])
         self._note_copies(snapshots)
         self._lay_out([strip(controls), self.picture], [self.grid.widget], steps)
         self._shows_all = False  # whether the button All was clicked last, or Snapshots

@@ -9,15 +9,16 @@ from typing import Any
 import pandas as pd
 
 from snapkit._internal.display.dataframe import STR
-from snapkit._internal.display.html import COLOURS, escaped, label, plain_line, render
+from snapkit._internal.display.html import COLOURS, GREEN, escaped, label, plain_line, render
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import path_is_file
 from snapkit._internal.shortening import shorten
 from snapkit.findings import SEVERITIES, Finding, Report, Severity, by_kind
 from snapkit.investigate.case import Examined, Mark
+from snapkit.investigate.default_case import Subject
 from snapkit.jupyter.base_browser import Browser, snapshot_stem, write_new
 from snapkit.jupyter.grid import Grid, omitted_rows_note
-from snapkit.jupyter.widgets import button, choice, hide_static, prose, set_visible, strip
+from snapkit.jupyter.widgets import button, choice, hide_static, prose, set_visible, status, strip
 from snapkit.snapshot import open_snapshot
 from snapkit.snapshot.salvage import write_salvaged
 
@@ -37,6 +38,7 @@ class ReportBrowser(Browser):
 
     def __init__(self, report: Report) -> None:
         self.report = report
+        self.subject = Subject(report.source)
         self._all = sorted(report.finding_list, key=lambda finding: SEVERITIES.index(finding.severity))
         self._kinds = by_kind(self._all)
         options = [
@@ -61,7 +63,10 @@ class ReportBrowser(Browser):
         with open_snapshot(self.report.source, salvage=True) as snapshot:
             stem = snapshot_stem(self.report.source)
             path, _ = write_new(f"{stem}-salvaged", ".snap", partial(write_salvaged, snapshot))
-            return self.browse(path)
+            browser = self.browse(path)
+        written = prose(status(f"Wrote the intact records to `{path.absolute()}`.", GREEN))
+        browser.widget.children = [written, *browser.widget.children]
+        return browser
 
     def _update_rows(self, filter: str = "") -> None:
         groups: Any = self._kinds if self.view.value == "kind" else [[finding] for finding in self._all]

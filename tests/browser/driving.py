@@ -83,7 +83,7 @@ class Lab:
     def _note_message(self, message: Any) -> None:
         url = message.location["url"]
         # After a reload, the page may ask for its last kernel, and for a recent file that a test has deleted.
-        is_about_the_past = any(path in url for path in ("/api/kernels", "/api/sessions", "/api/contents/case.html"))
+        is_about_the_past = any(path in url for path in ("/api/kernels", "/api/sessions", "/api/contents/case"))
         if message.type == "error" and not is_about_the_past:
             self.errors.append(f"{message.text} {url}")
 
@@ -105,13 +105,15 @@ class Lab:
 
 
 @contextmanager
-def running_lab(folder: Path, notebooks: Path, python: Path | None = None) -> Iterator[Lab]:
+def running_lab(
+    folder: Path, notebooks: Path, python: Path | None = None, port: int = 0, token: str = TOKEN
+) -> Iterator[Lab]:
     """Start JupyterLab with a folder of notebooks, and with its own settings below `folder`.
 
     With `python`, it is the plain JupyterLab of that environment, and not that of `snapkit lab`.
     """
-    port = free_port()
-    options = [f"--ServerApp.port={port}", "--ServerApp.open_browser=False", f"--IdentityProvider.token={TOKEN}"]
+    port = port or free_port()
+    options = [f"--ServerApp.port={port}", "--ServerApp.open_browser=False", f"--IdentityProvider.token={token}"]
     options += ["--allow-root", "--ServerApp.port_retries=0", "--LabApp.expose_app_in_browser=True"]
     options += [f"--ServerApp.local_hostnames={HOST}"]
     command = lab_command(notebooks, options)
@@ -130,7 +132,7 @@ def running_lab(folder: Path, notebooks: Path, python: Path | None = None) -> It
     try:
         for _ in range(600):
             try:
-                urllib.request.urlopen(f"{address}/api?token={TOKEN}", timeout=5).close()
+                urllib.request.urlopen(f"{address}/api?token={token}", timeout=5).close()
                 break
             except OSError:
                 assert process.poll() is None, (folder / "lab.log").read_text()

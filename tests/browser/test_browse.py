@@ -66,7 +66,7 @@ def test_after_a_kernel_restart_the_layout_remains_with_a_message(lab: Lab, brow
         after = [pane.bounding_box() for pane in panes.all()]
         assert [(box["x"], box["width"]) for box in after] == [(box["x"], box["width"]) for box in before]
         line = "element => getComputedStyle(element, '::before').content"
-        assert explorer.evaluate(line) == '"The kernel was restarted. Run this cell again."'
+        expect(page.locator(f"{PANEL} .snapkit-notice").first).to_contain_text("Run this cell again")
         assert explorer.locator(".jupyter-widgets-disconnected").first.evaluate(line) == "none"
         explorer.get_by_role("row").filter(has_text="web").last.click()  # This must not log an error.
 

@@ -154,7 +154,7 @@ def test_selecting_an_object_shows_its_fields(changes: Changes) -> None:
     assert "2026-11-23T22:08:" in told, "times are for people"
     assert "Stable: true → false" in " ".join(told.split())
     assert "2 lines added, 1 removed" in told
-    assert "3 more are routine updates" in told
+    assert "3 more routine updates" in told
 
 
 def test_an_added_record_is_shown_completely_with_masked_secrets(changes: Changes) -> None:
@@ -316,7 +316,7 @@ def test_the_row_of_a_finding_says_that_it_has_more_changes(days: tuple[str, ...
     rows = change_rows.LeadRows(found)
     position = rows.objects.index(("acl_policies", ("anonymous",)))
     assert "\n" in found.finding_list[position].what  # The details of a single change are not more changes.
-    assert ("more changes" in rows.frame["How"][position]) == has_more
+    assert ("more changes" in rows.frame["How"].iloc[position]) == has_more
 
 
 def test_a_changed_object_comes_back_as_it_was_before(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

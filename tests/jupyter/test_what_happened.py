@@ -122,7 +122,7 @@ def test_a_quiet_week_beside_a_damaged_file_is_incomplete_too() -> None:
     assert browser.view.value == "actions"
     assert "Triage: incomplete" in browser._header.value
     assert "Skipped week" in json.loads(Path(controls.run(write_notebook())).read_text())["cells"][0]["source"]
-    assert browser.case.path == Path("case.jsonl")
+    assert browser.case.path.match("case-week-*.jsonl")
 
 
 @pytest.mark.essential

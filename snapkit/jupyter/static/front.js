@@ -19,10 +19,10 @@ const modified = ({ ctrlKey, metaKey, altKey }) => ctrlKey || metaKey || altKey;
 const number = (n) => n.toLocaleString("en-US");
 const local = (moment) => `${new Date(moment).toLocaleString(undefined, { timeZoneName: "short" })} (local time)`;
 
-// After a restart of the kernel, sending fails. front.css then shows a note above the widget.
-function send(model, message) {
+// Without a kernel, sending fails. kernel.js then shows a notice above the widget.
+function send(model, message, callbacks) {
   try {
-    model.send(message);
+    model.send(message, callbacks);
   } catch (error) {
     console.debug("snapkit:", error.message);
   }

@@ -53,9 +53,19 @@
     class Page extends Panel {
       constructor({ commands, serviceManager }, rendermime, view, paths) {
         super();
-        const { contents, kernelspecs: specsManager, sessions: sessionManager } = serviceManager;
-        Object.assign(this, { view, paths, _commands: commands });
+        Object.assign(this, { view, paths, _commands: commands, _services: serviceManager, _rendermime: rendermime });
         this.addClass("snapkit-Viewer");
+        this._createSession();
+        window.addEventListener("pagehide", (this._leave = () => this._endKernel()));
+        this.node.addEventListener("snapkit-reopen", () => this.readAgain()); // the button of static/kernel.js
+        serviceManager.contents.fileChanged.connect(this._followRename, this);
+        this.read();
+      }
+
+      /** Begin to start a kernel, and add the area for its output. */
+      _createSession() {
+        const { paths } = this;
+        const { contents, kernelspecs: specsManager, sessions: sessionManager } = this._services;
         // The kernel works in the directory above, because the directory of a snapshot may be evidence.
         this._folder = PathExt.dirname(paths[0].endsWith("/") ? paths[0] : PathExt.dirname(paths[0]));
         const path = PathExt.join(this._folder, UUID.uuid4()); // a page has its own kernel
@@ -66,13 +76,52 @@
           kernelPreference: { shouldStart: true, canStart: true, autoStartDefault: true, shutdownOnDispose: true },
         });
         const urlResolver = new rendering.RenderMimeRegistry.UrlResolver({ path, contents });
-        const own = rendermime.clone({ resolver: urlResolver });
+        const own = this._rendermime.clone({ resolver: urlResolver });
         const context = { sessionContext: this._session, urlResolver, saveState: new Signal(this) };
         this._output = new outputs.OutputArea({ model: new outputs.OutputAreaModel({ trusted: true }), rendermime: own });
         this.addWidget(this._output);
         this._started = this._start({ ...context, model: { getMetadata() {} } }, own);
-        window.addEventListener("pagehide", (this._leave = () => this._endKernel()));
-        this.read();
+      }
+
+      _disposeSession() {
+        this._output.dispose();
+        this._widgets?.dispose();
+        this._session.dispose();
+      }
+
+      /** Read the files again: in a new kernel if this one is gone, can't be reached, or `hasMoved`. */
+      readAgain(hasMoved = false) {
+        // The second half of a double click would start another kernel.
+        return (this._renewing ??= this._renew(hasMoved)
+          .then(() => void this.read())
+          .catch((error) => showErrorMessage(NAME, error.message))
+          .finally(() => (this._renewing = undefined)));
+      }
+
+      async _renew(hasMoved) {
+        await this._started.catch(() => {});
+        if (this._hasKernel && !hasMoved) return;
+        await this._services.contents.get("", { content: false }).catch(() => {
+          throw new Error("The Jupyter server does not answer. Start it and try again, or reload this page.");
+        });
+        if (this.isDisposed) return;
+        this._disposeSession();
+        this._createSession();
+      }
+
+      /** Whether the kernel is there. A restarted one does not count, because it may still be starting or stopping. */
+      get _hasKernel() {
+        const isGone = this.node.querySelector('[data-kernel="gone"]');
+        return !isGone && this._session.session?.kernel?.connectionStatus === "connected";
+      }
+
+      /** Follow a file or a directory that was renamed or moved in JupyterLab. */
+      _followRename(_, { type, oldValue, newValue }) {
+        if (type !== "rename") return;
+        const isMoved = (path) => `${path}/`.startsWith(`${oldValue.path}/`);
+        if (!this.paths.some(isMoved)) return;
+        this.paths = this.paths.map((path) => (isMoved(path) ? newValue.path + path.slice(oldValue.path.length) : path));
+        Promise.resolve(this._renewing).then(() => this.readAgain(true));
       }
 
       /** Start the kernel, and connect the widgets to it. */
@@ -88,8 +137,9 @@
 
       /** Shut down the kernel when the user leaves JupyterLab. */
       _endKernel() {
+        if (!this._session.session) return;
         const settings = ServerConnection.makeSettings();
-        const url = URLExt.join(settings.baseUrl, "api", "sessions", this._session.session?.id ?? "");
+        const url = URLExt.join(settings.baseUrl, "api", "sessions", this._session.session.id);
         ServerConnection.makeRequest(url, { method: "DELETE", keepalive: true }, settings);
       }
 
@@ -102,7 +152,7 @@
           sys.path[:] = [folder for folder in sys.path if folder not in ("", ".")]
           from IPython.display import clear_output
           try:
-              from snapkit.jupyter.viewer import show, write_notebook
+              from snapkit.jupyter.viewer import show, view_of, write_notebook
           except ImportError as error:
               clear_output(wait=True)
               print(f"This kernel can't show snapshots ({error}). Install nomad-snapkit and ipywidgets in its Python.")
@@ -111,19 +161,21 @@
                   page = show(*${JSON.stringify(names)}, view=${JSON.stringify(this.view)})
               finally:
                   clear_output(wait=True)  # "Opening …" and the progress indicator stay until here
-              display(page.widget)`;
-        const say = (text) => this._output.model.add({ output_type: "stream", name: "stdout", text });
+              display(view_of(page))`;
+        const output = this._output;
+        const say = (text) => output.model.add({ output_type: "stream", name: "stdout", text });
         this._output.model.clear();
         const sayOpening = () => say(`Opening ${names.join(", ")} …`);
         sayOpening();
         try {
           await this._started;
-          if (this.isDisposed) return;
+          if (output.isDisposed) return;
           const shown = outputs.OutputArea.execute(code.replaceAll("\n          ", "\n"), this._output, this._session);
           sayOpening(); // `execute()` has removed it
           await shown;
         } catch (error) {
-          if (!this.isDisposed) say(`\nThe snapshot was not opened. ${error.message}`);
+          const reason = this._hasKernel ? error.message : `${error.message} Click “Read again” above.`;
+          if (!output.isDisposed) say(`\nThe snapshot was not opened. ${reason}`);
         }
       }
 
@@ -134,6 +186,7 @@
 
       /** Open a notebook with the same view. */
       async openNotebook() {
+        if (!this._hasKernel) throw new Error("This page has no kernel. Click “Read again” first.");
         const asked = { code: "", silent: true, store_history: false, user_expressions: { written: "write_notebook()" } };
         const { content } = await this._session.session.kernel.requestExecute(asked).done;
         const { written } = content.user_expressions ?? {};
@@ -152,14 +205,13 @@
         const openOnce = () => (opening ??= this.openNotebook().finally(() => (opening = undefined)));
         add("notebook", { label: "Open in a notebook" }, openOnce);
         add("stop", { icon: icons.stopIcon, tooltip: "Stop reading" }, async () => this.stop());
-        add("again", { icon: icons.refreshIcon, tooltip: "Read again" }, () => this.read());
+        add("again", { icon: icons.refreshIcon, tooltip: "Read again" }, () => this.readAgain());
       }
 
       dispose() {
         if (this.isDisposed) return;
         window.removeEventListener("pagehide", this._leave);
-        this._widgets?.dispose();
-        this._session.dispose();
+        this._disposeSession();
         super.dispose();
       }
     }
@@ -219,7 +271,7 @@
         const content = this._makePage("", [context.localPath]);
         const widget = new documents.DocumentWidget({ content, context });
         content.fill(widget.toolbar);
-        context.ready.then(() => context.fileChanged.connect(() => content.read()));
+        context.ready.then(() => context.fileChanged.connect(() => content.readAgain()));
         return widget;
       }
     }
