@@ -13,6 +13,7 @@ from typing import Any
 
 from snapkit._internal.schema.types import BY_TABLE, record_type, type_name
 from snapkit.archive import Archive, created_time
+from snapkit.archive.copy_marks import REDACTED_KEY
 from snapkit.archive.format.records import TypeCount
 from snapkit.checks.decoding import Decoding
 from snapkit.snapshot import Meta, Snapshot
@@ -69,8 +70,7 @@ class CheckInput:
     @cached_property
     def is_redacted(self) -> bool:
         """Whether Nomad has removed the root keys. Checks of them would blame an edit, or ask for a keystore."""
-        # helper/raftutil/snapshot.go removes the key material, and appends this to the ID.
-        return any(str(key_id).endswith(" [REDACTED]") for key_id in self.column("root_keys", "KeyID"))
+        return any(str(key_id).endswith(REDACTED_KEY) for key_id in self.column("root_keys", "KeyID"))
 
     @cached_property
     def release(self) -> tuple[int, ...]:

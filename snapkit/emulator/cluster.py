@@ -31,6 +31,7 @@ from snapkit.archive.io import age_encryption
 from snapkit.emulator.api.core import Api, ApiError, Request, Response, Server, Session
 from snapkit.emulator.api.operate import fail_nodes_except
 from snapkit.emulator.api.routing import find_route
+from snapkit.emulator.copy_warning import copy_warning
 from snapkit.emulator.go import FALSE, TRUE
 from snapkit.emulator.state import ServedState, open_restored, open_source, running_allocations
 from snapkit.errors import RecordError, SnapshotError
@@ -110,6 +111,7 @@ class SimulatedCluster:
         self._lock = threading.Lock()  # held briefly: _state, _raft_index, server and changes are replaced together
         self._state = open_source(source, identity, now)
         self.in_memory = self._state.in_memory
+        self.copy_warning = copy_warning(self._state.snapshot)  # for the web UI. Only a restore changes it
         self._raft_index = self._state.snapshot.meta.index or 0
         self._initial_nodes = set(self._state.snapshot.table("nodes", []).index)  # only these nodes send heartbeats
         self._restored_at: float | None = None  # the time of a restore, until missed heartbeats are handled
@@ -289,6 +291,7 @@ class SimulatedCluster:
             ended = running_allocations(state.snapshot) - still_running
             raft_index = max(old.raft_index, state.snapshot.meta.index or 0) + 1
             self._restored_at = self._clock()
+            self.copy_warning = copy_warning(state.snapshot)
             self._replace_state(state, raft_index, replace(old.server, ended=ended, restored=raft_index))
 
     def _heartbeats_are_overdue(self) -> bool:

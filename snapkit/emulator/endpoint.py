@@ -251,8 +251,9 @@ class Endpoint:
         if not re.fullmatch(r"(/[\w.@%~-]+)*", prefix):
             raise ApiError(400, "X-Forwarded-Prefix is not a path")
         name = unquote(path.removeprefix("/ui/"))
+        served = self._served
         content, media_type = await run_in_threadpool(
-            web_ui.file, name, prefix, _request_token(request), self._served.days
+            web_ui.file, name, prefix, _request_token(request), served.days, served.copy_warning
         )
         if not content:
             raise ApiError(404, "")

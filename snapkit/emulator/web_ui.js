@@ -1,7 +1,7 @@
 // Runs in Nomad's web UI before its own scripts. It adds the banner and the bar with the days, and stubs the requests
 // that need a real node.
 (() => {
-  const { prefix, banner, token, several, taken, log } = document.currentScript.dataset;
+  const { prefix, banner, warning, token, several, taken, log } = document.currentScript.dataset;
   const notice = "This is a backup. It has no logs, files, shells or live statistics.";
 
   // -- storage
@@ -31,8 +31,10 @@
     return element;
   };
   const bannerText = create("span", { textContent: banner });
+  const copyWarning = create("div", { id: "snapkit-copy", textContent: warning, hidden: !warning });
+  copyWarning.style.cssText = "margin:-6px -16px 6px;padding:6px 16px;background:#b3261e;color:#fff";
   const login = create("span");
-  const note = create("div", { id: "snapkit-backup", role: "note" }, bannerText, login);
+  const note = create("div", { id: "snapkit-backup", role: "note" }, copyWarning, bannerText, login);
   note.style.cssText =
     "position:fixed;bottom:0;left:0;right:0;z-index:1000;padding:6px 16px;text-align:center;" +
     "background:#ffd814;color:#1f2124;font:600 13px/1.4 system-ui,sans-serif";
@@ -47,7 +49,7 @@
   // The states between which the bar switches, and the one that this page shows. Until the user has logged in, the
   // server does not list them, and the page only knows the key and time of its own. A single state needs no bar.
   let days = [];
-  let day = several && { Key: several, Taken: taken };
+  let day = several && { Key: several, Taken: taken, Warning: warning };
   const pathOf = (name) => `/v1/at/${encodeURIComponent(name)}`;
   const formatTime = (time) => (time ? time.replace("T", " ").replace("Z", " UTC") : "an unknown time");
 
@@ -108,7 +110,10 @@
   }
 
   function drawBanner() {
-    if (day) bannerText.textContent = banner.replace(/of (.*? UTC|an unknown time)/, `of ${formatTime(day.Taken)}`);
+    if (!day) return;
+    bannerText.textContent = banner.replace(/of (.*? UTC|an unknown time)/, `of ${formatTime(day.Taken)}`);
+    copyWarning.textContent = day.Warning;
+    copyWarning.hidden = !day.Warning;
   }
   drawBanner();
 

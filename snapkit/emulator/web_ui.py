@@ -59,10 +59,13 @@ class WebUI:
     def close(self) -> None:
         self._stack.close()
 
-    def file(self, path: str, prefix: str = "", token: str = "", days: Days | None = None) -> tuple[bytes, str]:
+    def file(
+        self, path: str, prefix: str = "", token: str = "", days: Days | None = None, warning: str = ""
+    ) -> tuple[bytes, str]:
         """Return the content and media type of a file of the UI. A path that names no file gets the UI's page.
 
         `prefix` is the path under which a proxy exposes this server. The page uses `token` for its requests.
+        Its banner has the `warning` about a copy, or with `days`, that of the selected day.
         """
         if path == NAME:
             return self.name.encode(), "text/plain"
@@ -78,18 +81,19 @@ class WebUI:
             self._files[name] = content
         media_type = mimetypes.guess_type(name)[0] or "application/octet-stream"
         if not is_asset:
-            content = self._rewrite_page(content, prefix, token, days)
+            content = self._rewrite_page(content, prefix, token, days, warning)
         elif prefix and name.endswith((".js", ".css")):
             content = content.replace(b"/ui/assets/", f"{prefix}/ui/assets/".encode())
         return content, media_type
 
-    def _rewrite_page(self, content: bytes, prefix: str, token: str, days: Days | None) -> bytes:
+    def _rewrite_page(self, content: bytes, prefix: str, token: str, days: Days | None, warning: str) -> bytes:
         """Return the page with snapkit's script, and with URLs that begin with the prefix."""
-        attributes = {"prefix": prefix, "banner": self.banner, "token": token}  # web_ui.js reads them
+        attributes = {"prefix": prefix, "banner": self.banner, "warning": warning, "token": token}  # for web_ui.js
         if days is not None:
             attributes |= {
                 "several": days.chosen.key,  # only a server with several days sets it
                 "taken": days.chosen.moment,
+                "warning": days.chosen.copy_warning,
                 "log": "yes" * (days.log is not None),
             }
         data = " ".join(f'data-{name}="{html.escape(value)}"' for name, value in attributes.items())
