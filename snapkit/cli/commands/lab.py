@@ -49,12 +49,16 @@ def lab(
     environment = lab_environment()
     if training:
         from snapkit._internal.bundled import IN_LAB
-        from snapkit.training import is_copy, prepare_training
+        from snapkit.training import is_copy
         from snapkit.training.real_cluster_guard import leave_real_cluster
+        from snapkit.training.setup import DEFAULT_FOLDER, find_course, prepare_training
 
         leave_real_cluster(environment)
-        new = Path("snapkit-training")
-        folder = folder or next(filter(is_copy, (Path(), new, Path("snapkit-lab") / IN_LAB)), new)
+        if folder is None and reset is not None:
+            # A terminal of JupyterLab means the course that is open there, even if it starts beside another one.
+            root = Path(os.environ.get("JUPYTER_SERVER_ROOT", "."))
+            folder = next(filter(is_copy, (Path(), root, root / IN_LAB)), None)
+        folder = folder or find_course(Path()) or Path(DEFAULT_FOLDER)
         if reset is not None:
             _reset(folder, reset)
             return
