@@ -21,7 +21,20 @@ from snapkit._internal.schema.types import BY_BYTE
 from snapkit.errors import SnapshotError
 from snapkit.restore.planning.object_effects import Effect
 from snapkit.snapshot import Snapshot, open_snapshot
-from snapkit.training.answers import Feedback, Name, Solution, file_name, judge_answer, name, only, record_name, text_of
+from snapkit.training.answer_objects import simplified
+from snapkit.training.answers import (
+    Feedback,
+    Name,
+    Solution,
+    Unreadable,
+    file_name,
+    judge_answer,
+    name,
+    only,
+    record_name,
+    text_of,
+    written,
+)
 from snapkit.training.exercise_files import DAYS, shelf
 from snapkit.training.learner import ExerciseContent, Question
 
@@ -37,10 +50,11 @@ def _what_a_snapshot_is(exercise: Any) -> Iterator[Solution]:
     yield Solution("a", [name(member) for member in sums])
     # b: What is the SHA-256 checksum of state.bin?
     others = {"archive": hashlib.sha256(file.read_bytes()).hexdigest(), **sums}
-    yield Solution("b", [name(sums["state.bin"])], {each: [name(digest)] for each, digest in others.items()})
+    mistakes = {each: [name(digest)] for each, digest in others.items()}
+    yield Solution("b", [name(sums["state.bin"])], mistakes, field="sha256")
     # c: When was it taken?
     assert snapshot.meta.created is not None
-    yield Solution("c", snapshot.meta.created)
+    yield Solution("c", snapshot.meta.created, field="created")
     # d: What is the type of the first record?
     byte, packed = next(snapshot.raw())
     kind = BY_BYTE[byte]
@@ -60,7 +74,7 @@ def _why_is_it_down(exercise: Any) -> Iterator[Solution]:
     yield Solution("a", down, {"stopped": down + stopped})
     # b: With which exit code does storefront end?
     failed = friday.table("task_states").query("Failed and JobID == 'storefront'")
-    yield Solution("b", float(failed["LastExitCode"].max()))
+    yield Solution("b", float(failed["LastExitCode"].max()), field="LastExitCode")
     # c: Which other job probably explains that?
     yield Solution("c", stopped)
     # d: Which changed object is the cause for checkout?
@@ -156,14 +170,23 @@ def _the_drill(exercise: Any) -> Iterator[Solution]:
 SOLUTIONS = (_what_a_snapshot_is, _why_is_it_down, _damaged_backups, _the_intruder, _one_job_back, _the_drill)
 
 
-def judge(exercise: Any, letter: str, answer: Any) -> Feedback:
-    """Return the feedback on an answer, or "" if it is correct. Common mistakes get a reason, others a pointer."""
+def judge(exercise: Any, letter: str, answer: Any) -> tuple[Feedback, str]:
+    """Return the feedback on an answer, which is "" if it is correct, and the answer as text for the summary page."""
     plan: ExerciseContent = exercise.plan
-    question = plan.questions[letter]
-    if question.of_state:
-        return str(exercise.judge_state())
+    if plan.questions[letter].of_state:
+        return str(exercise.judge_state()), ""
     solution = next(each for each in plan.solutions(exercise) if each.letter == letter)
+    answer = simplified(getattr(answer, solution.field, answer) if solution.field else answer)
+    return _feedback(exercise, solution, answer), written(answer)
+
+
+def _feedback(exercise: Any, solution: Solution, answer: Any) -> Feedback:
+    """Grade an answer. Common mistakes get a reason, others a pointer to the hints."""
+    letter = solution.letter
+    question: Question = exercise.plan.questions[letter]
     feedback = judge_answer(answer, solution.expected_answer, question.what)
+    if isinstance(feedback, Unreadable):
+        return feedback
     if not feedback or text_of(only(answer)) in solution.in_words:
         return ""
     for mistake, expected_answer in solution.mistakes.items():

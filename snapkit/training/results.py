@@ -17,7 +17,6 @@ from snapkit.errors import SnapshotError
 from snapkit.training.exercises import PLANS
 from snapkit.training.first_edition import plans_of
 from snapkit.training.learner import (
-    NOT_KEPT,
     CourseFolder,
     ExerciseContent,
     Question,
@@ -104,9 +103,7 @@ class Course:
             for plan, row in self._rows()
         ]
         html = table(rows, ["", "Exercise", "Time", "Correct", "Hints", "Took", "State"])
-        if not self._place.private:
-            html += NOT_KEPT
-        return html + links_html(self.save_and_link())
+        return html + self._place.progress_note_html() + links_html(self.save_and_link())
 
     def save_and_link(self) -> tuple[tuple[str, str], ...]:
         """Return the title and file of the next exercise, and of the summary page. This also writes the page."""
@@ -126,8 +123,11 @@ class Course:
 
     def to_html(self) -> str:
         """Return the summary page: the learner's answers, times and hints used."""
-        parts = [f"<p>{format_date(now())}. I learned to read the backups of a Nomad cluster, and to restore them.</p>"]
-        for plan, row in self._rows():
+        exercises = list(self._rows())
+        done = sum(row["State"] == "done" for _, row in exercises)
+        finished = f"I have finished {done} of the {len(exercises)} exercises on the backups of a Nomad cluster."
+        parts = [f"<p>{format_date(now())}. {finished}</p>"]
+        for plan, row in exercises:
             if row["State"] == "open":
                 continue
             rows = [
@@ -136,9 +136,8 @@ class Course:
             answered = f"{row['Right']} of {row['Questions']} answered"
             if took := _format_minutes(row["Took"]):
                 answered += f", in {took}"
-            parts.append(
-                f"<h2>{plan.number}. {escaped(plan.title)}</h2><p>{escaped(plan.goal)}</p><p><b>{answered}.</b></p>"
-            )
+            parts.append(f"<h2>{plan.number}. {escaped(plan.title)}</h2><p>Goal: {escaped(plan.goal)}</p>")
+            parts.append(f"<p><b>{answered}.</b></p>")
             if row["Tries"]:
                 parts.append(table(rows, ["Question", "My answer", "Explanation", "Hints used"]))
             if plan.ending and row["State"] == "done":
