@@ -114,7 +114,11 @@ class Grid:
     def show(
         self, frame: pd.DataFrame, label: str | None = None, *, filter: str = "", by_health: Positions | None = None
     ) -> None:
-        """Show another frame. `by_health` has the positions of its rows, the worst first, if the state doesn't say."""
+        """Show another frame. `by_health` has the positions of its rows, the worst first, if the state doesn't say.
+
+        With the current label, the frame is the same table with other columns, and keeps its sort order.
+        """
+        sorting = self.sorting if label == self._label else None
         self._by_health = by_health
         if label is not None:
             self._label = label
@@ -123,6 +127,8 @@ class Grid:
         self._filter = filter
         self._limit = np.ones(len(frame), dtype=bool)
         self._sort = (0, False) if HEALTH in frame else None  # the worst first
+        if sorting is not None and sorting[0].name in self.columns:
+            self._sort = (self.columns.index(sorting[0].name), sorting[1])
         self.selected = None
         self._update_positions()
         self._send_view()

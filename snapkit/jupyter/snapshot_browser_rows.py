@@ -192,6 +192,8 @@ class RowReader:
         """
         call = self._call_code(place, columns)
         steps = list(HEALTH_CODE.get(place.table, ())) if "Health" in columns else []
+        if place.table == PLACEMENTS and (sorting is not None or place.filter.strip()):
+            steps.append("rows = rows.astype('Int64').mask(rows == 0)")  # The grid sorts and filters 0 as a blank.
         if sorting is not None:
             steps.append(self._sorting_code(place, *sorting))
         lines = ["import snapkit", f"snap = {opening_code(self._snapshot)}"]

@@ -32,6 +32,32 @@ def test_the_code_keeps_the_sort_order(opened, table, filter, names):
             assert list(rows.index) == list(browser.grid.frame.index[browser.grid.positions]), name
 
 
+def test_the_code_of_jobs_by_node_keeps_the_blanks_last(opened):
+    browser = snapkit.browse(opened("v2.0.5/monday"))
+    browser.show("Jobs by node")
+    node = next(name for name, counts in browser.grid.frame.items() if counts.hasnans)
+    for filter in ("", f"{node}<5"):
+        browser.filter(filter)
+        sort_by(browser.grid, node)
+        rows = run_code(browser.grid.text("code"))
+        assert list(rows.index) == list(browser.grid.frame.index[browser.grid.positions]) != []
+
+
+def test_other_columns_keep_the_sort_order_and_another_table_does_not(opened):
+    browser = snapkit.browse(opened("larger/larger"), at="jobs")
+    for _ in range(2):
+        sort_by(browser.grid, "Status")
+    order = list(browser.grid.positions)
+    assert "CreateIndex" not in browser.grid.columns
+    browser.filter("CreateIndex>0")
+    assert "CreateIndex" in browser.grid.columns
+    assert list(browser.grid.positions) == order
+    browser.everything.value = True
+    assert list(browser.grid.positions) == order
+    browser.show("evals")
+    assert browser.grid.sorting is None
+
+
 def test_the_code_of_a_timeline_keeps_the_sort_order():
     browser = snapkit.browse([path_of("v2.0.5/monday"), path_of("v2.0.5/tuesday")])
     sort_by(browser.grid, "Message")
