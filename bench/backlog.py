@@ -29,11 +29,12 @@ OF_NOMAD = {"`nomad operator snapshot inspect`": partial(nomad, f"operator snaps
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--without-nomad", action="store_true", help="Skip Nomad's row, which takes the longest.")
     parser.add_argument("--evaluations", type=int, default=2_000_000)
     parser.add_argument("--rounds", type=int, default=1)
     parser.add_argument("--inputs", type=Path, help="Keep the inputs in this directory, or use those that it has.")
     options = parser.parse_args()
-    operations = OF_NOMAD | OPERATIONS if NOMAD.exists() else OPERATIONS
+    operations = OF_NOMAD | OPERATIONS if NOMAD.exists() and not options.without_nomad else OPERATIONS
     with tempfile.TemporaryDirectory() as temporary:
         inputs = create_days("evals", options.evaluations, Path(options.inputs or temporary).absolute())
         print("| operation | seconds | peak MB |\n| --- | --- | --- |")

@@ -29,7 +29,7 @@ INDEXES_PER_WEEK = 10_000
 
 def write_history(directory: Path, count: int) -> None:
     """Write backups that all differ: the five of the sample week, again and again, each week with other IDs."""
-    directory.mkdir()
+    directory.mkdir(parents=True)
     for number in range(count):
         week, day = divmod(number, len(SAMPLES))
         path = directory / f"{number:04}.snap"
@@ -47,10 +47,13 @@ def main() -> None:
     parser.add_argument("--backups", type=int, default=100)
     parser.add_argument("--against", default="", help="A commit to compare with.")
     parser.add_argument("--rounds", type=int, default=1)
+    parser.add_argument("--inputs", type=Path, help="Keep the inputs in this directory, or use those that it has.")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as temporary:
-        backups, codes = Path(temporary, "backups"), {"this code": ROOT}
-        write_history(backups, options.backups)
+        backups = Path(options.inputs or temporary, f"history-{options.backups}").absolute()
+        if not backups.exists():
+            write_history(backups, options.backups)
+        codes = {"this code": ROOT}
         if options.against:
             codes[options.against] = Path(temporary, "earlier")
             check_out(options.against, codes[options.against])

@@ -5,7 +5,8 @@
 
 `bench/shapes.py` describes the shapes. Each is created at two sizes, of which the larger is ten times the smaller. A
 cell has the ratio of the CPU times, and the seconds at the larger size. A second table has the same for the peak memory
-of the process. The lowest of the rounds counts. The exit status is 1 if a ratio exceeds its goal.
+of the process, and a third the worst ratios. The lowest of the rounds counts. The exit status is 1 if a ratio exceeds
+its goal.
 
 Each measurement is a fork of a process that has run all operations on a tiny state, so it includes no imports.
 """
@@ -122,7 +123,7 @@ def main() -> None:
     operations = [each for each in OPERATIONS if each in options.words] or list(OPERATIONS)
     heading = f"| shape | {' | '.join(operations)} |\n{'| --- ' * (len(operations) + 1)}|"
     memory_rows = []
-    meets_goals = True
+    worst_time, worst_memory = dict.fromkeys(operations, 0.0), dict.fromkeys(operations, 0.0)
     with tempfile.TemporaryDirectory() as temporary:
         parent = Path(options.inputs or temporary).absolute()
         import_everything(operations, parent)
@@ -132,15 +133,19 @@ def main() -> None:
             smaller = lowest(operations, shape, size // GROWTH, parent, options.rounds)
             larger = lowest(operations, shape, size, parent, options.rounds)
             times, peaks = [], []
-            for small, large in zip(smaller, larger, strict=True):
+            for operation, small, large in zip(operations, smaller, larger, strict=True):
                 time_ratio = large.seconds / small.seconds
                 memory_ratio = large.peak_bytes / small.peak_bytes
-                meets_goals &= time_ratio <= MAX_TIME_RATIO and memory_ratio <= MAX_MEMORY_RATIO
+                worst_time[operation] = max(worst_time[operation], time_ratio)
+                worst_memory[operation] = max(worst_memory[operation], memory_ratio)
                 times.append(f"{time_ratio:.1f} ({large.seconds:.1f} s)")
                 peaks.append(f"{memory_ratio:.1f} ({large.peak_bytes / 1e6:.0f} MB)")
             print(f"| {shape} {size:,} | {' | '.join(times)} |", flush=True)
             memory_rows.append(f"| {shape} {size:,} | {' | '.join(peaks)} |")
-    print("", heading, *memory_rows, sep="\n")
+    print("", heading, *memory_rows, "", heading.replace("shape", "worst ratio", 1), sep="\n")
+    for name, worst in {"CPU time": worst_time, "peak memory": worst_memory}.items():
+        print(f"| {name} | {' | '.join(f'{ratio:.1f}' for ratio in worst.values())} |")
+    meets_goals = max(worst_time.values()) <= MAX_TIME_RATIO and max(worst_memory.values()) <= MAX_MEMORY_RATIO
     sys.exit(0 if meets_goals else 1)
 
 

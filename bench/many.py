@@ -23,7 +23,6 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
-import pyarrow as pa
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 import snapkit
@@ -114,16 +113,20 @@ def count_open_files(backups: Path) -> int:
 
 
 def allocated_bytes() -> int:
+    import pyarrow as pa  # At the top, it would count for the peak memory of each command.
+
     gc.collect()
     return tracemalloc.get_traced_memory()[0] + pa.total_allocated_bytes()
 
 
-def measure_table(directory: Path) -> bool:
+def measure_table(directory: Path, backup_count: int) -> bool:
     """Print the time and the memory of `Backups.table()`. Return whether it holds one table at a time."""
-    print(f"| {TABLE_BACKUPS} backups | rows | CPU time, of a loop | peak, of the result | kept, of the result |")
+    import pyarrow as pa
+
+    print(f"| {backup_count} backups | rows | CPU time, of a loop | peak, of the result | kept, of the result |")
     print("| --- | --- | --- | --- | --- |")
     results = []
-    with snapkit.Backups(write_backups(directory / "table", TABLE_BACKUPS, LARGER)) as backups:
+    with snapkit.Backups(write_backups(directory / f"larger-{backup_count}", backup_count, LARGER)) as backups:
         for name in ("alloc_resources", "allocs"):  # The smaller one first: Arrow has one peak for the process.
             seconds = cpu_seconds(partial(backups.table, name))
             tracemalloc.start()
@@ -145,9 +148,11 @@ def measure_table(directory: Path) -> bool:
 
 
 def write_backups(directory: Path, count: int, sample: Path = SAMPLE) -> Path:
-    directory.mkdir()
-    for night in range(count):
-        write_later(sample, directory / f"{night:04}.snap", night, shuffle=False)
+    """Return a directory with backups of one state. Create it if it does not exist."""
+    if not directory.exists():
+        directory.mkdir(parents=True)
+        for night in range(count):
+            write_later(sample, directory / f"{night:04}.snap", night, shuffle=False)
     return directory
 
 
@@ -174,12 +179,14 @@ def measure_open_files(directories: dict[int, Path]) -> bool:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--backups", type=int, nargs="+", default=[10, 100, 1_000], help="The sizes of the directory.")
+    parser.add_argument("--inputs", type=Path, help="Keep the inputs in this directory, or use those that it has.")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as temporary:
-        directories = {count: write_backups(Path(temporary, str(count)), count) for count in sorted(options.backups)}
+        inputs = Path(options.inputs or temporary).absolute()
+        directories = {count: write_backups(inputs / f"nights-{count}", count) for count in sorted(options.backups)}
         # The commands come first, because the peak memory of a new process starts at that of its parent.
         results = [measure_commands(directories), measure_open_files(directories)]
-        results += [measure_table(Path(temporary)), measure_indicators(Path(temporary))]
+        results += [measure_table(inputs, min(TABLE_BACKUPS, max(directories))), measure_indicators(Path(temporary))]
     sys.exit(0 if all(results) else 1)
 
 
