@@ -85,7 +85,7 @@ def markdown(text: str) -> str:
     return "`".join(parts)
 
 
-OUTSIDE = re.compile(r"\[([^\]]*)\]\(\.\./([^)#]+)\)")
+OUTSIDE = re.compile(r"\[([^\]]*)\]\(\.\./([^)#]+)(?:#[^)]*)?\)")  # A copy is plain text, without anchors.
 
 
 def link_outside(app: Sphinx, docname: str, source: list[str]) -> None:
