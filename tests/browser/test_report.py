@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import chdir
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
@@ -116,6 +117,26 @@ def test_the_report_follows_a_change_of_the_colour_scheme(report: Path, browser:
     page.emulate_media(color_scheme="light")
     assert page.evaluate(ink) == INK
     assert page.evaluate("document.documentElement.scrollWidth") == 480
+    context.close()
+
+
+@pytest.mark.parametrize("week", ["intrusion", "outage"])
+def test_every_column_of_the_report_is_visible_on_a_phone(week: str, browser: Any) -> None:
+    context = browser.new_context(viewport={"width": 360, "height": 800})
+    page = context.new_page()
+    page.set_content(handout(DATA / "nightly" / week, key="fixed").to_html())
+    page.evaluate(OPEN_FOLDS)
+    beyond_the_screen = """[...document.querySelectorAll('tbody :is(th, td), p, caption, pre, svg')]
+        .filter(each => each.getBoundingClientRect().right > 360).map(each => each.textContent)"""
+    assert page.evaluate(beyond_the_screen) == []
+    assert page.evaluate("[...document.querySelectorAll('section')].every(s => s.scrollWidth <= s.clientWidth)")
+    assert page.evaluate("document.documentElement.scrollWidth") == 360
+    token, action = page.get_by_role("region", name="User actions").locator("td").all()[:2]
+    assert action.bounding_box()["width"] > 300
+    assert token.evaluate("cell => getComputedStyle(cell, '::before').content") == '"Token: "'
+    names = [name.bounding_box() for name in page.locator(".sk-picture > thead").first.locator("b").all()]
+    assert len(names) == 5
+    assert all(left["x"] + left["width"] <= right["x"] + 1 for left, right in pairwise(names))
     context.close()
 
 

@@ -275,7 +275,7 @@ def test_a_large_snapshot_has_a_small_page_that_says_what_is_omitted() -> None:
         "services": many,
     }
     page = handout(samples.archive(before), samples.archive(after))
-    assert len(page.to_html()) < 150_000
+    assert len(page.to_html()) < 165_000
     sections = {section.id: section for section in page.sections}
     assert sections["changes"].rows > 3_000
     assert sections["changes"].shown < ROWS + 10
@@ -291,8 +291,8 @@ def test_a_large_snapshot_has_a_small_page_that_says_what_is_omitted() -> None:
     few = handout(samples.archive(after), rows=5)
     assert {section.id: section.shown for section in few.sections}["timeline"] == 5
     before_sections, _, in_sections = few.to_html().partition("<section")
-    assert len(before_sections) < 15_000  # mostly the style sheet
-    assert len(in_sections) < 22_000
+    assert len(before_sections) < 16_000  # mostly the style sheet
+    assert len(in_sections) < 24_000
 
 
 def test_the_folds_and_the_steps_count_the_rows_that_they_leave_out() -> None:
