@@ -172,7 +172,7 @@ def _move_record(kind: RecordType, record: Record) -> bool:
     record.update(_with_indexes(with_times(record, kind.type, _moved_time)))
     if expires:
         record[b"ExpirationTTL"] = TOKEN_TTL
-        record[b"ExpirationTime"] = as_go_time(moment_field(record[b"CreateTime"]) + TOKEN_TTL)
+        record[b"ExpirationTime"] = as_go_time((moment_field(record[b"CreateTime"]) or 0) + TOKEN_TTL)
     if kind.table == "indexes":
         record[b"Value"] = _moved_index(record[b"Value"])
     if kind.table == "cluster_metadata":

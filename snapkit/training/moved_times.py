@@ -27,8 +27,8 @@ def with_times(value: Any, type_: Type, move: Callable[[int], int], unit: str = 
         return copy
     if unit:
         return move(value * UNITS[unit]) // UNITS[unit]
-    if type_.kind == "time" and not go_time(value).is_zero:
-        return as_go_time(move(go_time(value).unix_nanoseconds))
+    if type_.kind == "time" and (time := go_time(value)) and not time.is_zero:
+        return as_go_time(move(time.unix_nanoseconds))
     if type_.kind == "string":
         return CHILD_JOB_TIME.sub(partial(_child_job_id, move), value)
     return value
