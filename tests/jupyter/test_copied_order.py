@@ -33,7 +33,7 @@ def test_the_code_keeps_the_sort_order(opened, table, filter, names):
 
 
 def test_the_code_of_jobs_by_node_keeps_the_blanks_last(opened):
-    browser = snapkit.browse(opened("v2.0.5/monday"))
+    browser = snapkit.browse(opened("v1.4.14/monday"))
     browser.show("Jobs by node")
     node = next(name for name, counts in browser.grid.frame.items() if counts.hasnans)
     for filter in ("", f"{node}<5"):
