@@ -96,7 +96,7 @@ def _find_actions(period: Period) -> Iterator[Action]:
         yield action
     if period.restored:
         count = counted(len(period.restored), "object")
-        detail = f"at least {count} went back to an earlier version, of index {max(period.restored)} or before"
+        detail = f"{count} went back to an earlier version, of index {max(period.restored)} or before"
         note = f"At least {count} went back to an earlier version, from Raft index {max(period.restored)} or before."
         yield Action(Verb.RESTORED, "cluster_metadata", (), period.indexes, detail, note=note)
 

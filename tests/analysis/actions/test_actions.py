@@ -237,7 +237,7 @@ def test_a_restore_between_two_snapshots_is_one_action() -> None:
         frame["Index"].isna() & (frame["TimeEarliest"] > pd.Timestamp("2026-11-23 22:09", tz="UTC"))
     ].to_dict("records")
     assert restored["Summary"] == (
-        "restored the cluster: at least 1 object went back to an earlier version, of index 15 or before"
+        "restored the cluster: 1 object went back to an earlier version, of index 15 or before"
     )
 
 
