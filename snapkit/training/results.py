@@ -13,6 +13,7 @@ from snapkit._internal.display.dates import format_date
 from snapkit._internal.display.html import escaped, page, table
 from snapkit._internal.display.text import counted
 from snapkit._internal.files import atomic
+from snapkit._internal.parameters import as_path
 from snapkit.errors import SnapshotError
 from snapkit.training.exercises import PLANS
 from snapkit.training.first_edition import plans_of
@@ -38,7 +39,7 @@ def group(folder: str | os.PathLike[str] = "..") -> pd.DataFrame:
     import pandas as pd
 
     rows = {}
-    for course_folder in sorted(filter(Path.is_dir, Path(folder).iterdir())):
+    for course_folder in sorted(filter(Path.is_dir, as_path(folder).iterdir())):
         try:
             if is_copy(course_folder):
                 rows[course_folder.name] = _progress_of(CourseFolder(course_folder, private=False))
