@@ -19,12 +19,16 @@ const NOT_LINTED = [
 // Add a name when a script needs it. With all of a browser's names, an undeclared `status` or `name` would pass.
 const BROWSER = [
   "clearTimeout",
+  "console",
   "document",
+  "Event",
   "getComputedStyle",
   "getSelection",
   "requestAnimationFrame",
   "ResizeObserver",
+  "sessionStorage",
   "setTimeout",
+  "window",
 ];
 
 // Return the other files of a widget's script, as `_read()` in snapkit/jupyter/widgets.py selects them.

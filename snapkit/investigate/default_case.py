@@ -40,9 +40,10 @@ class Subject(NamedTuple):
     @classmethod
     def of(cls, snapshots: Sequence[Meta]) -> Subject:
         """Return the subject of a view of some snapshots. A local file says more than a URL or a live cluster."""
-        for meta in sorted(snapshots, key=lambda meta: not path_exists(meta.source)):
-            return cls(meta.source, meta.cluster_id)
-        return cls()
+        if not snapshots:
+            return cls()
+        meta = next((meta for meta in snapshots if path_exists(meta.source)), snapshots[0])
+        return cls(meta.source, meta.cluster_id)
 
     @property
     def directory(self) -> Path | None:

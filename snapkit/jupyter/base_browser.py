@@ -240,7 +240,8 @@ class Browser:
             raise SnapshotError("Nothing is selected. Select a row, or write a note.")
         # A click without a note is repeated in a double click, and by somebody who got no answer to the first one.
         if has_note or (mark is not None and not self.case._ends_with(mark)):
-            self.case.path.parent.mkdir(exist_ok=True)
+            with suppress(OSError):  # The next line reports it.
+                self.case.path.parent.mkdir(exist_ok=True)
             self.case.mark(entry, self.note.value)
         entries = self.case.entries
         self._last_added = self.note.entries = len(entries)

@@ -89,6 +89,13 @@ def test_a_case_with_only_notes_is_continued_if_it_can_be_of_no_other_directory(
     assert case_of("prod/tuesday.snap") == "case.jsonl"
 
 
+def test_a_case_that_cannot_be_written_is_reported_and_keeps_the_note() -> None:
+    browser = snapkit.browse("prod/tuesday.snap", case="no/such/case.jsonl")
+    browser.note.value = "suspicious"
+    browser.add_button.click()
+    assert ('role="alert"' in browser.case_message.value, browser.note.value) == (True, "suspicious")
+
+
 def export(*notes: str) -> str:
     """Add notes, export the case from a new view, and return the message."""
     browser = show("prod/tuesday.snap")

@@ -3,105 +3,125 @@
 
 const PATIENCE = 3_000; // milliseconds until a click counts as unanswered
 const CONTROLS = "button, select, input:not(.snapkit-draft)"; // a note can still be typed
+const ENDING = ["restarting", "autorestarting", "terminating", "dead"]; // statuses of a kernel
 
-function describe({ state, isUnanswered, isViewer }) {
-  const click = isUnanswered ? " Your last click may have had no effect." : "";
-  if (state === "gone") {
-    const text = `The kernel has stopped or was restarted, so this view no longer works.${click}`;
-    return isViewer ? [text, "Open again"] : [`${text} Run this cell again, after the cells that it needs.`];
-  }
-  if (state === "lost") return [`The connection to the kernel is lost. This view waits for it.${click}`, "Reconnect"];
-  return ["The kernel has not answered your last click. It is busy, or the click did not reach it."];
+// Return the state of one notice. The other functions take it as `watch`.
+const createWatch = (model, el) => ({
+  model,
+  el,
+  whole: model.set({}), // `model` has only some of its attributes
+  kernel: model.widget_manager.kernel, // null without one. Other editors than JupyterLab may not have it
+  disabled: [], // the controls that the notice has disabled
+  isGone: false,
+  click: null, // the last click, until the kernel has answered it
+});
+
+function stateOf({ isGone, kernel, click }) {
+  if (isGone) return "gone";
+  if ((kernel?.connectionStatus ?? "connected") !== "connected") return "lost";
+  if (click) return click.isLate ? "late" : "waiting";
+  return "";
 }
 
-function render({ model, el }) {
-  const whole = model.set({}); // `model` has only some of its attributes
-  const { kernel } = model.widget_manager; // null without one. Other editors may not have it
-  const isConnected = () => (kernel?.connectionStatus ?? "connected") === "connected";
-  const frame = () => el.closest(".snapkit-view");
-  const disabled = new Set();
-  let isGone = false;
-  let click = null; // the last click, until the kernel has answered it
+const isCutOff = (watch) => ["gone", "lost"].includes(stateOf(watch));
 
-  function draw() {
-    const isLost = !isConnected();
-    const state = (isGone && "gone") || (isLost && "lost") || (click?.isLate && "late") || (click && "waiting") || "";
-    const view = frame();
-    if (!view) return;
-    view.dataset.kernel = state;
-    for (const control of disabled) control.disabled = false;
-    disabled.clear();
-    el.replaceChildren();
-    if (isGone || isLost) {
-      for (const control of view.querySelectorAll(CONTROLS)) if (!control.disabled) disabled.add(control);
-      for (const control of disabled) control.disabled = true;
-    }
-    if (state === "" || state === "waiting") return;
-    const [text, action] = describe({ state, isUnanswered: click !== null, isViewer: el.closest(".snapkit-Viewer") });
-    const notice = element("div", "snapkit-notice", el, { role: "alert" });
-    element("span", "", notice).textContent = text;
+function drawNotice({ el, kernel, click }, state) {
+  const notice = element("div", "snapkit-notice", el, { role: "alert" });
+  const text = element("span", "", notice);
+  const doubt = click ? " Your last click may have had no effect." : "";
+  if (state === "late") {
+    text.textContent = "The kernel has not answered your last click. It is busy, or the click did not reach it.";
+  } else if (state === "lost") {
+    text.textContent = `The connection to the kernel is lost. This view waits for it.${doubt}`;
+    button("Reconnect", notice, () => kernel.reconnect().catch(() => {})); // After a failure, the notice stays.
+  } else {
+    text.textContent = `The kernel has stopped or was restarted, so this view no longer works.${doubt}`;
     const reopen = () => el.dispatchEvent(new Event("snapkit-reopen", { bubbles: true })); // for viewer.js
-    if (action) button(action, notice, isGone ? reopen : () => kernel.reconnect().catch(() => {}));
+    if (el.closest(".snapkit-Viewer")) button("Open again", notice, reopen);
+    else text.textContent += " Run this cell again, after the cells that it needs.";
   }
+}
 
-  function end() {
-    if (isGone) return;
-    isGone = true;
-    draw();
+function draw(watch) {
+  const view = watch.el.closest(".snapkit-view");
+  if (!view) return;
+  const state = stateOf(watch);
+  view.dataset.kernel = state;
+  watch.el.replaceChildren();
+  for (const control of watch.disabled) control.disabled = false;
+  watch.disabled = isCutOff(watch) ? [...view.querySelectorAll(CONTROLS)].filter((each) => !each.disabled) : [];
+  for (const control of watch.disabled) control.disabled = true;
+  if (state !== "" && state !== "waiting") drawNotice(watch, state);
+}
+
+function markGone(watch) {
+  if (watch.isGone) return;
+  watch.isGone = true;
+  draw(watch);
+}
+
+// A restart from elsewhere, or during a lost connection, leaves a kernel that does not know this view.
+async function checkView(watch) {
+  try {
+    const { content } = await watch.kernel.requestCommInfo({});
+    if (content.status === "ok" && !(watch.whole.model_id in content.comms)) markGone(watch);
+  } catch (error) {
+    console.debug("snapkit:", error.message);
   }
+}
 
-  // A restart from elsewhere, or during a lost connection, leaves a kernel that does not know this view.
-  async function checkView() {
-    try {
-      const { content } = await kernel.requestCommInfo({});
-      if (content.status === "ok" && !(whole.model_id in content.comms)) end();
-    } catch (error) {
-      console.debug("snapkit:", error.message);
-    }
-  }
-
-  // The kernel handles messages in their order, so this one is answered just before the click is handled.
-  function onAction({ type, key, target }) {
-    const selector = { click: ".jupyter-button", change: "select", keydown: key === "Enter" && ".snapkit-draft" }[type];
-    if (!selector || !target.closest?.(selector) || !frame()?.contains(target)) return;
-    if (isGone || !isConnected() || !kernel?.statusChanged) return;
-    const own = (click = { isLate: false });
-    const onAnswer = () => {
-      if (click !== own) return;
-      click = null;
-      draw();
-    };
-    send(model, { ask: "answer" }, { iopub: { status: onAnswer } });
-    setTimeout(() => {
-      if (click !== own) return;
-      own.isLate = true;
-      draw();
-      checkView();
-    }, PATIENCE);
-    draw();
-  }
-
-  const onStatus = (_, status) => {
-    if (["restarting", "autorestarting", "terminating", "dead"].includes(status)) end();
-    if (status === "starting") checkView();
+// Send a message ahead of a click. The kernel keeps their order, so it answers just before it handles the click.
+function awaitAnswer(watch) {
+  const click = { isLate: false };
+  const onAnswer = () => {
+    if (watch.click !== click) return;
+    watch.click = null;
+    draw(watch);
   };
-  const onConnection = (_, status) => {
-    if (isGone) return;
-    draw();
-    if (status === "connected") checkView();
+  const onTimeout = () => {
+    if (watch.click !== click) return;
+    click.isLate = true;
+    draw(watch);
+    checkView(watch);
   };
-  const onMessage = (_, { header }) => header.msg_type === "shutdown_reply" && end();
-  const slots = { statusChanged: onStatus, connectionStatusChanged: onConnection, iopubMessage: onMessage, disposed: end };
-  const onCommChange = () => (kernel === null || !whole.comm_live) && end();
-  const events = ["click", "change", "keydown"];
-  for (const [signal, slot] of Object.entries(slots)) kernel?.[signal]?.connect(slot);
+  watch.click = click;
+  send(watch.model, { ask: "answer" }, { iopub: { status: onAnswer } });
+  setTimeout(onTimeout, PATIENCE);
+  draw(watch);
+}
+
+// Return what to do on each signal of the kernel's connection.
+const kernelSlots = (watch) => ({
+  statusChanged(_, status) {
+    if (ENDING.includes(status)) markGone(watch);
+    if (status === "starting") checkView(watch);
+  },
+  connectionStatusChanged(_, status) {
+    if (watch.isGone) return;
+    draw(watch);
+    if (status === "connected") checkView(watch);
+  },
+  iopubMessage: (_, { header }) => header.msg_type === "shutdown_reply" && markGone(watch),
+  disposed: () => markGone(watch),
+});
+
+function render({ model, el }) {
+  const watch = createWatch(model, el);
+  const { kernel, whole } = watch;
+  const slots = kernel?.connectionStatusChanged ? Object.entries(kernelSlots(watch)) : [];
+  const onCommChange = () => (kernel === null || !whole.comm_live) && markGone(watch);
+  const onAction = ({ type, target }) => {
+    const isAction = target.closest?.(type === "click" ? ".jupyter-button" : "select");
+    if (isAction && slots.length && !isCutOff(watch) && el.closest(".snapkit-view")?.contains(target)) awaitAnswer(watch);
+  };
+  for (const [signal, slot] of slots) kernel[signal].connect(slot);
+  for (const type of ["click", "change"]) window.addEventListener(type, onAction, true);
   whole.on("comm_live_update", onCommChange);
   setTimeout(onCommChange, 100); // A saved view has no kernel from the start. It needs a moment to be drawn.
-  for (const type of events) window.addEventListener(type, onAction, true);
   return () => {
-    for (const [signal, slot] of Object.entries(slots)) kernel?.[signal]?.disconnect(slot);
+    for (const [signal, slot] of slots) kernel[signal].disconnect(slot);
+    for (const type of ["click", "change"]) window.removeEventListener(type, onAction, true);
     whole.off("comm_live_update", onCommChange);
-    for (const type of events) window.removeEventListener(type, onAction, true);
   };
 }
 

@@ -15,59 +15,55 @@ function withStorage(act) {
   }
 }
 
+const keyPrefix = (model) => `snapkit-note ${model.get("case")}\n`;
+
+// Replace the draft of a field, on the screen and in the storage.
+function keep(field, draft) {
+  const prefix = keyPrefix(field.model);
+  withStorage((storage) => storage.removeItem(prefix + field.draft.id));
+  shown.delete(field.draft.id);
+  field.draft = draft;
+  shown.add(draft.id);
+  if (field.input.value !== draft.text) field.input.value = draft.text;
+  if (draft.text) withStorage((storage) => storage.setItem(prefix + draft.id, JSON.stringify(draft)));
+}
+
+// Empty the field if its note was written. Fill an empty one with a note on this case that no other field has.
+function update(field) {
+  const { model } = field;
+  if (model.get("written") === field.draft.id) keep(field, newDraft(""));
+  if (field.draft.text || !model.get("case")) return;
+  const prefix = keyPrefix(model);
+  const keys = withStorage(Object.keys) ?? [];
+  const key = keys.find((each) => each.startsWith(prefix) && !shown.has(each.slice(prefix.length)));
+  if (!key) return;
+  keep(field, JSON.parse(sessionStorage.getItem(key)));
+  send(model, { ask: "check", ...field.draft });
+  update(field);
+}
+
 function render({ model, el }) {
   const label = element("label", "snapkit-case-note", el);
   label.textContent = "Case";
   const input = element("input", "snapkit-draft", label, { type: "text", placeholder: "a note on the selection" });
-  const prefix = () => `snapkit-note ${model.get("case")}\n`;
-  let draft = newDraft("");
-
-  function keep(next) {
-    withStorage((storage) => storage.removeItem(prefix() + draft.id));
-    shown.delete(draft.id);
-    draft = next;
-    shown.add(draft.id);
-    if (input.value !== draft.text) input.value = draft.text;
-    if (draft.text) withStorage((storage) => storage.setItem(prefix() + draft.id, JSON.stringify(draft)));
-  }
-
-  function takeOver() {
-    if (draft.text || !model.get("case")) return;
-    const keys = withStorage(Object.keys) ?? [];
-    const key = keys.find((each) => each.startsWith(prefix()) && !shown.has(each.slice(prefix().length)));
-    if (!key) return;
-    keep(JSON.parse(sessionStorage.getItem(key)));
-    send(model, { ask: "check", ...draft });
-    onWritten();
-  }
-
+  const field = { model, input, draft: newDraft("") };
+  const addButton = () => el.closest(".snapkit-case")?.querySelector(".snapkit-add");
   // The note goes with the click. ipywidgets would hold back typed text while the kernel is busy, but not the click.
-  function onClick({ target }) {
-    const add = target.closest?.(".snapkit-add");
-    if (!add || !el.closest(".snapkit-case")?.contains(add)) return;
-    keep({ ...draft, after: draft.after ?? model.get("entries") });
-    send(model, { ask: "add", ...draft });
-  }
-
-  function onWritten() {
-    if (model.get("written") !== draft.id) return;
-    keep(newDraft(""));
-    takeOver();
-  }
-
-  input.addEventListener("input", () => keep(newDraft(input.value)));
-  input.addEventListener("keydown", ({ key, isComposing }) => {
-    if (key === "Enter" && !isComposing) el.closest(".snapkit-case").querySelector(".snapkit-add").click();
-  });
+  const onClick = ({ target }) => {
+    if (!addButton()?.contains(target)) return;
+    keep(field, { ...field.draft, after: field.draft.after ?? model.get("entries") });
+    send(model, { ask: "add", ...field.draft });
+  };
+  const onChange = () => update(field);
+  input.addEventListener("input", () => keep(field, newDraft(input.value)));
+  input.addEventListener("keydown", ({ key, isComposing }) => key === "Enter" && !isComposing && addButton().click());
   window.addEventListener("click", onClick, true);
-  model.on("change:written", onWritten);
-  model.on("change:case", takeOver);
-  takeOver();
+  model.on("change:written change:case", onChange);
+  update(field);
   return () => {
-    shown.delete(draft.id);
+    shown.delete(field.draft.id);
     window.removeEventListener("click", onClick, true);
-    model.off("change:written", onWritten);
-    model.off("change:case", takeOver);
+    model.off("change:written change:case", onChange);
   };
 }
 
