@@ -27,6 +27,7 @@ PICTURES = os.environ.get("SNAPKIT_SCREENSHOTS")  # a folder for screenshots
 COLOURS = 256  # Fewer colours make the files smaller.
 THEMES = ("JupyterLab Dark", "JupyterLab Light")
 PANEL = ".jp-NotebookPanel:not(.lm-mod-hidden)"
+VIEWER = ".snapkit-Viewer:visible"
 SCREEN = {"width": 1280, "height": 900}
 WAIT = 180_000  # milliseconds. Other stages of CI run at the same time
 
@@ -146,6 +147,14 @@ def running_lab(
             process.kill()
             process.wait()
         log.close()
+
+
+def open_file(page: Any, name: str) -> None:
+    page.locator(".jp-DirListing-item").filter(has_text=name).dblclick()
+
+
+def row(viewer: Any, text: str) -> Any:
+    return viewer.get_by_role("row").filter(has_text=text).first
 
 
 def wait_until_idle(page: Any) -> None:

@@ -13,8 +13,20 @@ from playwright.sync_api import Locator, Page, expect
 
 import snapkit
 from tests.browser.contrast import faint
-from tests.browser.driving import PANEL, THEMES, TOKEN, Lab, picture, run_all, running_lab, use_theme, wait_until_idle
-from tests.browser.test_viewer import VIEWER, open_file, row
+from tests.browser.driving import (
+    PANEL,
+    THEMES,
+    TOKEN,
+    VIEWER,
+    Lab,
+    open_file,
+    picture,
+    row,
+    run_all,
+    running_lab,
+    use_theme,
+    wait_until_idle,
+)
 from tests.conftest import path_of
 from tests.support.ports import free_port
 
