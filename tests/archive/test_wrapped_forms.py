@@ -103,6 +103,7 @@ def test_each_form_is_found_in_a_directory(form, tmp_path):
     assert "latest.dat" in json.dumps(listed)
 
 
+@pytest.mark.essential(cases=8)
 @pytest.mark.parametrize("container", ["gzip", "zip"])
 @pytest.mark.parametrize("form", [form for form in FORMS if form != "tar with Consul's"])
 def test_each_form_is_found_behind_other_members(form, container, tmp_path):

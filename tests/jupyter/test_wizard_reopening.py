@@ -43,7 +43,6 @@ def interrupt(*_, **__):
     raise KeyboardInterrupt
 
 
-@pytest.mark.essential
 def test_the_same_call_leads_to_the_rollback_and_to_a_new_restore(client, journal):
     again = opened(client)
     assert (again.outcome.journal, "back_button" in controls(again)) == (journal, True)

@@ -83,6 +83,7 @@ def as_format_1(path: Path, without: range = range(0)) -> None:
     copy_of_newest(path).write_bytes(lines[-1])
 
 
+@pytest.mark.essential(cases=4)
 @pytest.mark.parametrize("is_format_1", [False, True])
 @pytest.mark.parametrize("skew", SKEWS)
 @pytest.mark.parametrize("covered", [92, 197, 227])  # so the new index is higher, equal and lower

@@ -52,7 +52,6 @@ def losses(outcome):
 # -- writes that the preview did not show
 
 
-@pytest.mark.essential
 def test_a_rollback_names_only_the_writes_after_its_preview_also_when_it_is_resumed(runs):
     runs.apply()
     for path in ("shown", "repaired"):
