@@ -42,7 +42,10 @@ DETAILS = [
         "checks": ("downgrades", "job_settings", "rejected_jobs"),
         "client": ("operator_snapshot",),
         "diff": ("empty_values", "real_edits", "repeats", "schedules", "zero_values"),
-        "snapshot": ("actors", "condition_notes", "driver_settings", "edit", "flat_tables", "questions", "search"),
+        "snapshot": (
+            *("actors", "computed_fields", "condition_notes", "conditions", "driver_settings", "edit", "flat_tables"),
+            *("questions", "search"),
+        ),
     }.items()
     for name in names
 ]

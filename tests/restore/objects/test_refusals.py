@@ -132,6 +132,7 @@ def at_the_button(client, backup, on_prompt):
 PROMPTS = [at_the_command_prompt, at_the_runbook_prompt, at_the_button]
 
 
+@pytest.mark.essential(cases=2)
 @pytest.mark.parametrize("confirm", PROMPTS)
 def test_a_person_who_has_seen_the_warning_may_go_on(client, risk, confirm):
     _, backup, words = risk
