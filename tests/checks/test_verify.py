@@ -229,7 +229,7 @@ def test_a_digest_is_checked(private: Callable[[str], Path]) -> None:
 @pytest.mark.parametrize("kind", ["URL", "stream"])
 def test_the_digest_of_a_source_that_is_read_only_once_is_checked(kind: str) -> None:
     def errors(digest: str) -> set[tuple[str, str]]:
-        source = FRIDAY.as_uri() if kind == "URL" else io.BytesIO(FRIDAY.read_bytes())
+        source = f"file://{FRIDAY}" if kind == "URL" else io.BytesIO(FRIDAY.read_bytes())
         return findings_of(verify(source, digest=digest), "error")
 
     assert errors(hashlib.sha256(FRIDAY.read_bytes()).hexdigest()) == set()
