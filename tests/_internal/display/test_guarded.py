@@ -320,6 +320,7 @@ def test_an_error_of_python_or_arrow_names_the_way_on(code):
     assert isinstance(outcome(code, "a path", True), list)
 
 
+@pytest.mark.essential
 def test_a_pattern_that_pandas_would_apply_to_the_masks_is_refused():
     jobs = snapshot().table("jobs", ["Version", "Meta.rack"]).reset_index()
     for ask in (
