@@ -155,8 +155,8 @@ def test_case_files_open_and_go_on():
     assert [entry["note"] for entry in case.entries] == ["Who wrote this?", "Called the on-call engineer", "One more"]
 
 
-@written_by("0.18.0")
-def test_the_evidence_the_case_and_the_audit_log_of_one_investigation_go_on(monkeypatch):
+@pytest.mark.parametrize(("release", "backups"), [("0.18.0", "backups"), ("0.19.0", "backups/prod")])
+def test_the_evidence_the_case_and_the_audit_log_of_one_investigation_go_on(backups, monkeypatch):
     unpack("stored.tar.xz")
     monkeypatch.chdir("stored")
     assert "intact; newest entry 1" in output_of("verify", "--check-evidence", "evidence.jsonl")
@@ -168,7 +168,7 @@ def test_the_evidence_the_case_and_the_audit_log_of_one_investigation_go_on(monk
     writes, gaps = log_audit.read("audit.jsonl")
     assert (len(writes), gaps) == (sum(line["kind"] == "write" for line in entries_of("audit.jsonl")), [])
 
-    output_of("verify", "--evidence", "evidence.jsonl", "backups/monday.snap")
+    output_of("verify", "--evidence", "evidence.jsonl", f"{backups}/monday.snap")
     assert "intact; newest entry 2" in output_of("verify", "--check-evidence", "evidence.jsonl")
     earlier = entries_of("case.jsonl")
     Case("case.jsonl").note("One more")

@@ -239,3 +239,14 @@ def test_a_previewed_rollback_is_only_checked_again(serve):
     served = serve("stored/rolled-back.snap", plan_in("stored"))
     ran = run("restore", "--resume", journal, "--timeout", "0", "--json")
     assert (json.loads(ran.out)["Status"], served.uploads) == ("rolled back", 0), ran
+
+
+@pytest.mark.slow
+@written_by("0.19.0")
+def test_a_restore_that_recorded_its_steps_is_only_checked_again(serve):
+    unpack("stored.tar.xz")
+    journal = "stored/restore.jsonl"
+    assert any("has_steps" in entry.about for entry in read(journal))
+    served = serve("stored/restored.snap", plan_in("stored"))
+    ran = run("restore", "stored/backups/prod/monday.snap", "--resume", journal, "--timeout", "0", "--json")
+    assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 0), ran

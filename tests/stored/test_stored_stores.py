@@ -94,14 +94,14 @@ def test_a_store_has_its_flat_tables(store, backups):
     assert json.loads(ran.out) == [{"tasks": 4, "counts": 4}]
 
 
-@written_by("0.18.0")
-def test_a_store_has_the_jobs_of_its_backups(monkeypatch):
+@pytest.mark.parametrize(("release", "backups"), [("0.18.0", "backups/*.snap"), ("0.19.0", "backups/prod/*.snap")])
+def test_a_store_has_the_jobs_of_its_backups(backups, monkeypatch):
     unpack("stored.tar.xz")
     monkeypatch.chdir("stored")
     query = "SELECT count(*) AS jobs FROM jobs"
     with duckdb.connect("fleet/fleet.duckdb", read_only=True) as connection:
         assert connection.sql(query).fetchall() == [(10,)]
-    assert json.loads(run("fleet", "sql", "backups/*.snap", query, "--store", "fleet", "--json").out) == [{"jobs": 10}]
+    assert json.loads(run("fleet", "sql", backups, query, "--store", "fleet", "--json").out) == [{"jobs": 10}]
 
 
 @written_by("0.18.0")
@@ -123,6 +123,18 @@ def test_the_same_backups_still_get_the_same_ids_and_column_types(monkeypatch):
 
 
 # -- `fleet check`
+
+
+@written_by("0.19.0")
+def test_the_empty_directory_of_a_forgotten_cluster_is_no_problem(monkeypatch):
+    unpack("stored.tar.xz")
+    monkeypatch.chdir("stored")
+    check = ("fleet", "check", "backups", "--store", "fleet", "--max-age", "900000h")
+    forgotten = Path("fleet/forgotten.json")
+    forgotten.write_text(forgotten.read_text().replace("/srv/ops/stored", Path.cwd().as_posix()))
+    assert run(*check).status == 0
+    forgotten.unlink()
+    assert run(*check).status == 1
 
 
 @written_by("0.1.0-2")
