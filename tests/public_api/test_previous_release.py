@@ -6,9 +6,7 @@ from tests.conftest import ROOT
 from tests.public_api.surface import PARTS_OF, RECORDED
 
 #: A subject -> its parts that were removed on purpose. None: all of it.
-INTENDED = {
-    "snapkit.training.RestoreLesson": None,
-}
+INTENDED = {}
 
 
 @pytest.mark.parametrize("kind", PARTS_OF)
