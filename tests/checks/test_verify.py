@@ -91,6 +91,9 @@ EXPECTED_FINDINGS: dict[str, dict[str, set[str]]] = {
         "state.deletion": {"table acl_tokens", "table variables"},
         "refs.eval-job": {"9 payments/payments", "2 default/metrics-agent"},
     },
+    "v2.1.1/3-queued": {},
+    "v2.1.1/4-queue-moved": {},
+    "v2.1.1/5-queue-stuck": {},
 }
 
 

@@ -81,6 +81,8 @@ def test_lists_equal_those_of_the_live_cluster(
     if not isinstance(theirs, list):
         pytest.skip("this release has no such endpoint")
     path, key = LISTS[endpoint]
+    if archive.startswith("v2.1.1"):  # These answers were recorded without the resources.
+        path = path.replace("resources=true", "resources=false")
     ours = ask(served(archive), path)
 
     def keys(items: list[dict[str, Any]]) -> list[tuple[str, ...]]:
@@ -107,7 +109,7 @@ def test_fields_with_their_own_comparison_agree_too(archive: str, served: Callab
     for alloc in answers["allocations"]:
         transition = alloc["DesiredTransition"]
         assert {name: stubs[alloc["ID"]]["DesiredTransition"][name] for name in transition} == transition
-    if isinstance(answers["services"], list):
+    if isinstance(answers.get("services"), list):
 
         def as_sets(namespaces: list[dict[str, Any]]) -> dict[str, dict[str, set[str]]]:
             return {n["Namespace"]: {s["ServiceName"]: set(s["Tags"]) for s in n["Services"]} for n in namespaces}

@@ -28,12 +28,12 @@ RELEASES = {cluster: "2.0.5" if cluster == "every-table" else cluster.removepref
 
 
 def test_archives_of_all_clusters_exist() -> None:
-    assert CLUSTERS == ["every-table", "v0.12.12", "v1.4.14", "v1.8.4", "v2.0.5"]
-    assert len(ARCHIVES) == 12
+    assert CLUSTERS == ["every-table", "v0.12.12", "v1.4.14", "v1.8.4", "v2.0.5", "v2.1.1"]
+    assert len(ARCHIVES) == 15
     assert len(RAFT_DIRECTORIES) == 7
     assert with_oracle("inspect") == ARCHIVES
     assert len(with_oracle("state")) == 5
-    assert len(with_oracle("api")) == 11
+    assert len(with_oracle("api")) == 14
 
 
 # -- number and size of records
@@ -248,7 +248,19 @@ def test_tables_equal_the_lists_of_the_api(archive: str, endpoint: str, opened: 
     assert moved <= len(answers) / 5
 
 
-@pytest.mark.parametrize("archive", with_oracle("api"))
+def test_whole_jobs_and_node_pools_of_2_1_equal_the_api(opened: Open) -> None:
+    archive = "v2.1.1/5-queue-stuck"
+    answers = oracle(archive, "api")
+    for table, name in (("jobs", "whole_jobs"), ("node_pools", "node_pools")):
+        assert len(answers[name]) == len(opened(archive)[table])
+        for theirs in answers[name]:
+            ours = opened(archive).get(table, *(theirs[field] for field in BY_TABLE[table].key), reveal=True)
+            assert list(differences(ours, theirs, table)) == []
+    queue = opened(archive).get("node_pools", "render")["BatchQueueConfig"]
+    assert queue["DynamicPriority"]["TenantFairshare"]["TenantType"] == "namespace", "it is no secret"
+
+
+@pytest.mark.parametrize("archive", [archive for archive in with_oracle("api") if "tokens" in oracle(archive, "api")])
 def test_times_and_hashes_of_tokens_equal_the_api(archive: str, opened: Open) -> None:
     tokens = opened(archive).acl_tokens
     for theirs in oracle(archive, "api")["tokens"]:

@@ -31,7 +31,7 @@ KINDS = [table for table in TABLES if table != "variables"]
 NOT_SENT = {
     "CreateIndex", "ModifyIndex", "JobModifyIndex", "CreateTime", "ModifyTime", "SubmitTime", "Hash", "RulesJSON",
     "Status", "StatusDescription", "Stable", "Version", "VersionTag", "NomadTokenID", "ParentID", "Dispatched",
-    "DispatchIdempotencyToken", "Payload", "VaultToken", "ConsulToken", "AccessorID", "SecretID", "ID",
+    "DispatchIdempotencyToken", "Payload", "VaultToken", "ConsulToken", "AccessorID", "SecretID", "ID", "Placed",
 }  # fmt: skip
 
 
@@ -66,7 +66,9 @@ def test_a_record_with_every_field_is_sent_whole(table: str, release: str) -> No
     for path, value in leaves(saved).items():
         is_of_policy = {"Scaling", "ScalingPolicies"} & {*path} and {"ID", "Target", *NOT_SENT} & {*path[3:]}
         is_role_id = (table, path[0], path[-1]) == ("acl_tokens", "Roles", "ID")
-        if path[0] not in NOT_SENT and not is_of_policy and not is_role_id:
+        if path[-1] == "HasPerAllocVolumes":
+            assert path not in sent
+        elif path[0] not in NOT_SENT and not is_of_policy and not is_role_id:
             assert sent.get(path) == value, path
     assert unsupported_fields(obj, parse(release)) == [], "the exact releases agree with reflection"
     assert list(differences(obj, saved if table != "acl_tokens" else obj.body, None)) == []
