@@ -69,7 +69,10 @@ INVALID = {
     "device": (device("${driver.memory}"), "1.11.2", "1.11.1"),
     "cores": (job({"Resources": {"Cores": -1}}), "2.0.5", "2.0.4"),
     "cores-backport": (job({"Resources": {"Cores": -1}}), "1.11.9+ent", "1.11.8+ent"),
+    "only-sidecar": (job({"Lifecycle": {"Hook": "prestart", "Sidecar": True}}), "2.0.6", "2.0.5"),
+    "only-poststop": (job({"Lifecycle": {"Hook": "poststop"}}), "1.10.16+ent", "1.10.15+ent"),
 }
+MAIN_TASK = job()["TaskGroups"][0]["Tasks"][0]
 VALID = {
     "per-alloc-service": job(group=PER_ALLOC),
     "hosts": ingress("web"),
@@ -85,6 +88,7 @@ VALID = {
     "literal": job(**constraint("node.name")),
     "distinct": job(**constraint("${node.name}", "distinct_hosts")),
     "device-model": device("${device.model}"),
+    "main-task": job(group={"Tasks": [MAIN_TASK, MAIN_TASK | {"Name": "init", "Lifecycle": {"Hook": "prestart"}}]}),
 }
 
 
@@ -100,7 +104,7 @@ def test_a_job_is_a_warning_only_for_a_release_that_rejects_it(name):
     assert warned({name: body}, accepting) == []
 
 
-@pytest.mark.parametrize("target", ["1.7.7", "2.0.5"])
+@pytest.mark.parametrize("target", ["1.7.7", "2.0.5", "2.1.1"])
 def test_similar_jobs_are_no_warning(target):
     assert warned(VALID, target) == []
 

@@ -51,7 +51,7 @@ _DEFAULTS: Mapping[str, object] = {
     "WorkloadIdentity.Name": "default",
 }
 #: The blocks that enable a feature even if they are empty.
-_SWITCHES = ("ConsulTransparentProxy", "ConsulMeshConfigEntry")
+_SWITCHES = ("ConsulTransparentProxy", "ConsulMeshConfigEntry", "FifoQueueConfig")
 
 
 def _columns_to_read(table: str) -> tuple[str, ...]:
