@@ -184,6 +184,41 @@ def test_a_state_that_the_server_lacks_is_found(
     assert ([finding.check for finding in done.findings], done.ok) == ([f"rehearse.{check}"], check == "changed")
 
 
+def group_with_vault(**vault: Any) -> list[dict[str, Any]]:
+    return [{"Name": "g", "Tasks": [{"Name": "t", "Vault": vault}]}]
+
+
+@pytest.mark.parametrize(
+    ("release", "table", "saved", "restored", "expected"),
+    [
+        ("2.1.1", "allocs", {"Resources": {"CPU": 1}, "TaskResources": {"t": {"CPU": 1}}}, {}, []),
+        ("2.0.5", "allocs", {"Resources": {"CPU": 1}}, {"Resources": {"CPU": 2}}, ["different Resources.CPU"] * 2),
+        ("1.11.3", "nodes", {"Reserved": {"CPU": 1}}, {}, []),
+        ("1.11.3", "jobs", {"Placed": True, "TaskGroups": [{"HasPerAllocVolumes": True}]}, {"TaskGroups": [{}]}, []),
+        (
+            "1.11.3", "jobs", {"TaskGroups": group_with_vault(Policies=["db"])}, {"TaskGroups": group_with_vault()},
+            ["Vault.Policies"] * 2,
+        ),
+        ("2.1.1", "jobs", {"AllAtOnce": True}, {}, ["different AllAtOnce"] * 2),
+        ("9.1.0", "jobs", {"AllAtOnce": True}, {}, ["newer than snapkit, and does not store AllAtOnce"]),
+        ("9.1.0", "jobs", {"Meta": {"a": "1", "b": "2"}}, {"Meta": {"b": "2"}}, ["different Meta.a"] * 2),
+    ],
+    ids=["obsolete", "not yet obsolete", "node", "downgrade", "setting", "lost", "unknown release", "key of a map"],
+)  # fmt: skip
+def test_a_field_that_the_release_of_the_server_lacks_is_told_from_a_changed_record(
+    server: mock.MagicMock, monkeypatch: pytest.MonkeyPatch, release, table, saved, restored, expected
+) -> None:
+    members = [SimpleNamespace(build=release)]
+    monkeypatch.setattr("snapkit.restore.rehearse.region_servers", lambda _: ("global", members))
+    backup, server.state = (
+        samples.archive({table: [{"Namespace": "default", "ID": name, "ModifyIndex": 1} | fields for name in "ab"]})
+        for fields in (saved, restored)
+    )
+    messages = [finding.message for finding in run_rehearsal(backup).findings]
+    assert len(messages) == len(expected)
+    assert all(part in message for part, message in zip(expected, messages, strict=True))
+
+
 @pytest.mark.essential
 @pytest.mark.parametrize("has_variables", [True, False])
 def test_a_root_key_that_the_server_lacks_fails_the_rehearsal(
