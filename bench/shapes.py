@@ -278,6 +278,22 @@ def releases(state: MadeState, size: int) -> None:
             state.replace(alloc, state.alloc(job, at, "failed", node), UPDATED)
 
 
+def no_job_files(state: MadeState, size: int) -> None:
+    """Half of many services are deployed through the API, without a job file. On day 2, these have a new version."""
+    nodes = _cluster(state, size // JOBS_PER_NODE + 1)
+    good, better = _releases(state, 1, 1)
+    for number in range(size):
+        at = state.moment(1, number)
+        job = state.job(f"app-{number}", at, TaskGroups=good)
+        if number % 2:
+            key = {"Namespace": job["Namespace"], "JobID": job["ID"], "Version": job["Version"]}
+            state.add("job_submissions", key | {"Source": f'job "{job["ID"]}" {{}}', "Format": "hcl2"})
+        elif state.day == 2:
+            at = state.moment(2, number)
+            state.update(job, at, TaskGroups=better)
+        state.alloc(job, at, "running", nodes[number // JOBS_PER_NODE])
+
+
 def _constraint(target: str, value: str) -> Record:
     return {"Constraints": [{"LTarget": target, "Operand": "=", "RTarget": value}]}
 
@@ -369,6 +385,7 @@ SHAPES = {
         Shape(drain, 2_000, "big"),
         Shape(distinct, 1_000, "big"),
         Shape(releases, 1_000, "app-1"),
+        Shape(no_job_files, 2_000, "app-0"),
         Shape(constraints, 2_000, "app-1"),
         Shape(volumes, 2_000, "app-1"),
         Shape(ports, 2_000, "app-1"),
