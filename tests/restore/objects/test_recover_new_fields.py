@@ -16,7 +16,7 @@ from tests.support import samples
 from tests.support.series_2_1 import of_2_1
 
 
-def actions(backup, live, *objects, version="2.1.1"):
+def actions(backup, live, *objects, version=""):
     with snapkit.serve(of_2_1(live), version=version) as cluster, snapkit.open(of_2_1(backup)) as snap:
         client = snapkit.Client(cluster.address, token=cluster.token)
         selected = objects or changed_objects(client, snap, ["jobs", "node_pools"])
@@ -109,7 +109,7 @@ def newer(monkeypatch):
     monkeypatch.setattr(module, "find_live", find_with_field)
     monkeypatch.setattr(module, "plan_job", plan_job)
     monkeypatch.setattr(module, "is_served_snapshot", lambda _: False)
-    with snapkit.serve(of_2_1(4), version="2.1.1") as cluster:
+    with snapkit.serve(of_2_1(4)) as cluster:
         yield snapkit.Client(cluster.address, token=cluster.token)
 
 
