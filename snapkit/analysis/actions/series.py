@@ -9,6 +9,7 @@ from typing import TypeAlias
 from weakref import WeakKeyDictionary, ref
 
 from snapkit._internal.display.text import told_apart
+from snapkit._internal.schema.types import record_type
 from snapkit._internal.source_notes import source_notes, warn
 from snapkit.analysis.actions.detail_for_rules import Describer
 from snapkit.analysis.actions.discarded_backups import describe_discarded, discarded
@@ -19,6 +20,8 @@ from snapkit.analysis.log import Log, LogSource, enter_log
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive import Progress
 from snapkit.archive.archive_notes import note_copies
+from snapkit.archive.discovery.listing import saves_of
+from snapkit.archive.filtered_copies import filtered_paths
 from snapkit.snapshot import Snapshot, Snapshots, enter_snapshots
 from snapkit.snapshot.keyring import VariableReader
 from snapkit.snapshot.series_arguments import OpenSeries, SnapshotList, list_series
@@ -143,7 +146,7 @@ def enter_series(
 
 def series_of(files: Sequence[Snapshot | str], *, older: int = 0, notes_left_out: bool = True) -> Series:
     """Return open snapshots as a series without those that a restore discarded. A string names a damaged file."""
-    snapshots = [each for each in files if isinstance(each, Snapshot)]
+    snapshots = _without_filtered([each for each in files if isinstance(each, Snapshot)])
     lost = discarded(snapshots)
     if lost and notes_left_out:
         warn(describe_discarded(lost))
@@ -152,6 +155,22 @@ def series_of(files: Sequence[Snapshot | str], *, older: int = 0, notes_left_out
     left_out = [each for each in skipped if isinstance(each, Snapshot)]
     older += sum(each for each in skipped if isinstance(each, int))
     return Series(kept, None, left_out, [each for each in skipped if isinstance(each, str)], older)
+
+
+def _without_filtered(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+    """Leave out each filtered copy of another snapshot, with a note. What it lacks would look deleted."""
+    by_position = {str(position): each for position, each in enumerate(snapshots) if not each._lacks_records}
+    saves = saves_of({position: each.archive.meta for position, each in by_position.items()})
+    sizes = {position: each.meta.size for position, each in by_position.items()}
+    positions = filtered_paths(saves, sizes, lambda position: _count_records(by_position[position]))
+    copies = [by_position[position] for position in sorted(positions)]
+    for copy in copies:
+        warn(f"{copy.meta.source} is left out, because it is a filtered copy of another of these snapshots.")
+    return [each for each in snapshots if each not in copies]
+
+
+def _count_records(snapshot: Snapshot) -> dict[str, int]:
+    return {record_type(byte).table: tally.count for byte, tally in snapshot._index.tallies().items()}
 
 
 def remember_origin(series: Series, files: Sequence[Snapshot | str]) -> None:

@@ -10,12 +10,13 @@ from snapkit._internal.workers import Workers, run
 from snapkit.archive import Progress
 from snapkit.archive.copy_marks import SAFETY, kind_of_copy, without_copies
 from snapkit.archive.discovery.find_backups import Found, find_backups, read_headers
+from snapkit.archive.filtered_copies import FILTERED, filtered_paths
 from snapkit.archive.io.file_listing import BackupAccess, Location, covers
 from snapkit.errors import SnapshotError, SourceError
 from snapkit.investigate.fleet.backup_metadata import Backup, created_at, servers_text
 from snapkit.investigate.fleet.backup_reader import Reading, Task, read_backup, unread
 from snapkit.investigate.fleet.cluster_grouping import clones_of, parse_names
-from snapkit.investigate.fleet.safeguards import with_generations
+from snapkit.investigate.fleet.safeguards import moments_of, with_generations
 from snapkit.investigate.fleet.schema import StoreMetadata
 from snapkit.investigate.fleet.store import Store, StoreError
 from snapkit.investigate.fleet.store_batch import Batch
@@ -110,10 +111,16 @@ class Inventory:
                 copy = kind_of_copy(header.meta)
                 backups[path] = replace(backups[path], servers=servers_text(header.meta), copy=copy)
 
-    def _mark_safety_snapshots(self) -> None:
+    def _mark_copies(self) -> None:
+        """Mark the copies whose own content does not show what they are."""
         backups = self.known.backups
         for path in self._safety_snapshots & backups.keys():
             backups[path] = replace(backups[path], copy=SAFETY)
+        intact = {path: backup for path, backup in backups.items() if not (backup.copy or backup.skipped)}
+        saves = [moment.save for moment in moments_of(intact.values())]
+        sizes = {path: backup.state_bytes for path, backup in intact.items()}
+        for path in filtered_paths(saves, sizes, lambda path: {each.name: each.count for each in intact[path].tables}):
+            backups[path] = replace(backups[path], copy=FILTERED)
 
     def to_read(self, tables: Collection[str] = (), again: bool = False) -> list[Location]:
         """Return the files that are new or changed, or whose records of some tables are not stored; `again`: all.
@@ -147,7 +154,7 @@ class Inventory:
                     self._omit_new_files()
                 else:
                     self._refresh(again)
-        self._mark_safety_snapshots()  # also if only the journal is new
+        self._mark_copies()  # also if only the journal is new
         for path, file in self.by_path.items():
             if (backup := self.known.backups.get(path)) is not None and backup.file != file.file:
                 self.known.backups[path] = replace(backup, file=file.file)  # the path as the sources now spell it
@@ -172,7 +179,7 @@ class Inventory:
         """Read the files from `to_read()`, and forget removed ones. A writer stores the records of `tables`."""
         self._read(self.to_read(tables, again), tables, writer, again)
         self._add_headers()
-        self._mark_safety_snapshots()
+        self._mark_copies()
         self.known.backups.update({each.path: each for each in with_generations(self.known.backups.values())})
         self._forget_removed()
         self.known.names.update(parse_names(self._names, self.known.backups.values()))
