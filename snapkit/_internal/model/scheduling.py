@@ -44,6 +44,11 @@ class Eval(msgspec.Struct, gc=False):
         return self.Namespace, self.JobID
 
     @property
+    def is_pending_registration(self) -> bool:
+        """Whether it is from `job run`, `job dispatch` or `job eval`, and no scheduler has processed it."""
+        return self.TriggeredBy == "job-register" and self.Status == "pending"
+
+    @property
     def wait_until(self) -> int:
         """The time until which it is deliberately delayed, in Unix nanoseconds; 0 if it is not."""
         return nanoseconds(self.WaitUntil)

@@ -41,6 +41,7 @@ class Kind(StrEnum):
     TIMED_OUT = auto()  # Nomad killed it after max_run_duration
     LOST_ADDRESS = auto()  # its service is registered at an address that its node no longer has
     STOPPED = auto()
+    UNKNOWN_VALUE = auto()  # it has a type or a status of a newer Nomad
     OTHER = auto()
     # Notes, which a job that works can have, too.
     RESTARTED = auto()

@@ -144,6 +144,7 @@ _FACTS = {
     Kind.TIMED_OUT: FaultFacts(),
     Kind.LOST_ADDRESS: FaultFacts(),
     Kind.STOPPED: FaultFacts(),
+    Kind.UNKNOWN_VALUE: FaultFacts(),
     Kind.OTHER: FaultFacts(),
     Kind.RESTARTED: FaultFacts(),
     Kind.ROLLED_BACK: FaultFacts(),

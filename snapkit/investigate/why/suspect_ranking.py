@@ -20,20 +20,18 @@ from snapkit.investigate.why.pinned_jobs import pin_suspects
 from snapkit.investigate.why.placement import PlacementComparison
 from snapkit.investigate.why.providers import ProviderComparison
 from snapkit.investigate.why.series import is_off
-from snapkit.investigate.why.suspect_types import NextStep, Rank, SuspectChange, ranked
+from snapkit.investigate.why.suspect_types import Rank, SuspectChange, ranked
 from snapkit.investigate.why.task_input_suspects import InputComparison
 from snapkit.investigate.why.versions import VersionComparison, awaiting_promotion
-
-_RESUME = NextStep(
-    "Unless the pause is intended, resume the scheduler:",
-    ("nomad", "operator", "scheduler", "set-config", "-pause-eval-broker=false"),
-)
+from snapkit.investigate.why.waiting_batch_jobs import resume_step, waiting_run, waiting_suspects
 
 
 def suspects_of(outage: Outage) -> list[SuspectChange]:
     """Return the changes that can explain why a job does not work, the most likely first."""
-    if Kind.LOST_ADDRESS in outage.now.kinds or outage.paused_deployment:
-        return []  # no allocation has failed
+    if outage.now.kinds & {Kind.LOST_ADDRESS, Kind.UNKNOWN_VALUE} or outage.paused_deployment:
+        return []  # no allocation is known to have failed
+    if waiting := waiting_run(outage):
+        return list(waiting_suspects(outage, waiting))
     has_worked = outage.last_good is not None
     if is_off(outage.now.spec):
         suspects = _with_earlier_failure(outage, stopped_jobs.stops(outage))
@@ -140,7 +138,7 @@ def _placement_suspects(outage: Outage) -> Iterator[SuspectChange]:
         action = outage.switched("PauseEvalBroker", to=True)
         if action is not None:
             link = f"Job {outage.name} waits for the scheduler."
-            suspect = SuspectChange(action, Rank.PROVEN if is_queued else Rank.LATE, [link], step=_RESUME)
+            suspect = SuspectChange(action, Rank.PROVEN if is_queued else Rank.LATE, [link], step=resume_step(cluster))
             yield suspect.because("the scheduler was paused")
     lacks_evidence = any(not facts_of(kind).has_evidence for kind in now.kinds)
     capacity = Capacity(outage, job)

@@ -10,6 +10,8 @@ from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import capitalized
 from snapkit.analysis.actions import Action
 
+PIPE = "|"  # as the first word of a command: it reads the output of the previous one
+
 
 class Rank(IntEnum):
     """How well a change explains an outage, the best first."""
@@ -39,7 +41,10 @@ class NextStep(NamedTuple):
     @property
     def command_line(self) -> str:
         """The commands as one line for a shell."""
-        return " && ".join(shell_line(words) for words in (self.command, *self.then))
+        line = shell_line(self.command)
+        for words in self.then:
+            line += f" | {shell_line(words[1:])}" if words[0] == PIPE else f" && {shell_line(words)}"
+        return line
 
 
 class SuspectChange(NamedTuple):
