@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from snapkit._internal.display.text import joined
-from snapkit._internal.model.policy_parser import DENY
+from snapkit._internal.model.policy_parser import DENY, unknown_blocks
 from snapkit.analysis.access.acl import ANONYMOUS, Acl
 from snapkit.analysis.access.binding_rules import is_template
 from snapkit.analysis.access.holder_comparison import ADDED, AUTH_METHOD, Difference, HolderComparison, RightChange
@@ -89,7 +89,8 @@ def _detail_lines(comparison: HolderComparison, difference: Difference) -> Itera
         return
     unknown = [row for row in difference.rows if row.capability == UNKNOWN]
     yield from (_unknown_line(comparison, row) for row in unknown)
-    if any(row.change == ADDED and not is_template(row.name) for row in unknown):  # So nothing is known to be lost.
+    unread = (row for row in unknown if not isinstance(comparison.after.parsed_policies.get(row.name), dict))
+    if any(row.change == ADDED and not is_template(row.name) for row in unread):  # So nothing is known to be lost.
         yield from (grant.line("Now allowed", mask) for grant in difference.change.gained)
         return
     yield from difference.change.lines(mask)
@@ -103,7 +104,10 @@ def _unknown_line(comparison: HolderComparison, row: RightChange) -> str:
         return f"The auth method may {effect} before, because {row.path} changed."
     if is_template(row.name):
         return f"{'Now' if is_added else 'No longer'} granted: the {row.scope} that the claims name in {row.name}"
-    source = (comparison.after if is_added else comparison.before).snapshot.meta.source
+    side = comparison.after if is_added else comparison.before
+    source, rules = side.snapshot.meta.source, side.parsed_policies.get(row.name)
+    if row.scope == "policy" and isinstance(rules, dict) and (blocks := unknown_blocks(rules["Raw"])):
+        return f"In {source}, it is unknown what the block {min(blocks)[0]!r:.60} of policy {row.name} allows."
     return f"The permissions are unknown in {source}, where {row.scope} {row.name} can't be read."
 
 

@@ -20,7 +20,7 @@ from snapkit.analysis.access.grant import Grant
 from snapkit.analysis.access.holder_permissions import WITH_NAMES, Access
 from snapkit.analysis.access.holders import LOGIN, Holder, Subject, login_name
 from snapkit.analysis.access.permission_changes import PermissionChange, compare_acls, with_equivalents
-from snapkit.analysis.access.scopes import MANAGEMENT, SCOPES, UNKNOWN
+from snapkit.analysis.access.scopes import MANAGEMENT, UNKNOWN, in_order
 from snapkit.errors import NotInSnapshotError
 from snapkit.snapshot import Snapshot
 
@@ -161,9 +161,9 @@ class HolderComparison:
 
     def _rows_of_grant(self, grant: Grant, holder: Holder, skip: Container[object] = ()) -> Iterator[RightChange]:
         verb, side = (REMOVED, self.before) if grant.is_lost else (ADDED, self.after)
-        for capability in SCOPES[grant.scope]:
+        for capability in in_order(grant.scope, grant.capabilities):
             key = verb, grant.scope, grant.name, grant.path, capability
-            if capability in grant.capabilities and key not in skip:
+            if key not in skip:
                 yield RightChange(*key, ", ".join(side.policies_that_allow(holder, *key[1:])))
 
     # -- logins

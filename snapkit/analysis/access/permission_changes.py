@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import NamedTuple
 
-from snapkit._internal.model.policy_parser import DENY, parse_rules
+from snapkit._internal.model.policy_parser import DENY, parse_rules, unknown_blocks
 from snapkit._internal.schema.codec import pick, text_field
 from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit.analysis.access.acl import Acl, Grants, matches, split_name
@@ -46,9 +46,10 @@ class PermissionChange:
     lost: tuple[Grant, ...] = ()
     denials: tuple[Denial, ...] = ()
     too_complex: tuple[str, ...] = ()  # the scopes whose gains are uncertain, and whose losses are unknown
+    unknown: tuple[str, ...] = ()  # the names of the blocks that differ, and that snapkit does not know
 
     def __bool__(self) -> bool:
-        return bool(self.gained or self.lost or self.denials or self.too_complex)
+        return bool(self.gained or self.lost or self.denials or self.too_complex or self.unknown)
 
     def lines(self, mask: Mask) -> list[str]:
         """Return lines for below the name of a policy: `No longer allowed in namespace shop: read logs`."""
@@ -68,9 +69,12 @@ class PermissionChange:
         return sentences + self.caveats()
 
     def caveats(self) -> list[str]:
-        """Return a sentence for each scope that is too complex."""
+        """Return a sentence for each scope that is too complex, and for each unknown block."""
         nouns = (scope.replace("_", " ") for scope in self.too_complex)
-        return [f"The {noun} rules overlap in too many ways to work out exactly what they allow." for noun in nouns]
+        return [
+            *(f"The {noun} rules overlap in too many ways to work out exactly what they allow." for noun in nouns),
+            *(f"It is unknown what the block {name!r:.60} allows. Upgrade snapkit." for name in self.unknown),
+        ]
 
 
 def compare_acls(before: Acl, after: Acl) -> PermissionChange:
@@ -123,7 +127,8 @@ def rules_of(policy: bytes | None) -> str:
 @lru_cache(maxsize=1_000)
 def _compare_rules(before: str, after: str) -> PermissionChange:
     old, new = (Acl([parse_rules(rules, skip_leading_slash=True)]) for rules in (before, after))
-    return compare_acls(old, new)
+    unknown = {name for name, _ in unknown_blocks(before) ^ unknown_blocks(after)}
+    return replace(compare_acls(old, new), unknown=tuple(sorted(unknown)))
 
 
 class _Decision(NamedTuple):

@@ -5,7 +5,7 @@ Source: Nomad's acl/policy.go, and the checks in its endpoints.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass
 from itertools import chain
 
@@ -198,8 +198,13 @@ def _level_and_extras(scope: str, capabilities: set[str]) -> list[str]:
             rest.difference_update(full)
             parts.append(level)
             break
-    known = [capability for capability in (DENY, *SCOPES.get(scope, ())) if capability in rest]
-    return [*parts, *known, *sorted(rest.difference(known))]
+    return [*parts, *(rest & {DENY}), *in_order(scope, rest)]
+
+
+def in_order(scope: str, capabilities: Set[str]) -> list[str]:
+    """Return capabilities without `deny`: first the known ones in their usual order, then the others."""
+    known = [capability for capability in SCOPES.get(scope, ()) if capability in capabilities]
+    return [*known, *sorted(capabilities - {DENY, *known})]
 
 
 def listed(texts: Sequence[str]) -> str:
