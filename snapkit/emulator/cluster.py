@@ -284,7 +284,8 @@ class SimulatedCluster:
 
     def swap(self, file: IO[bytes]) -> None:
         """Replace the state with an archive, as a restore does. Raise ApiError if Nomad would reject it."""
-        state = open_restored(file, self._now, self.in_memory)
+        with self._current() as served:
+            state = open_restored(file, self._now, self.in_memory, served.state.snapshot)
         with self._write_lock, self._current() as old:
             # Clients keep running their allocations, and start none that only the restored state lists.
             still_running = running_allocations(old.state.snapshot) - (old.server.ended or frozenset())

@@ -20,6 +20,7 @@ from typing import IO, Any, cast
 
 from snapkit import archive
 from snapkit._internal.files import WINDOWS, closed_on_error, path_is_dir, pread, read_errors
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.access.token_resolution import Authority
 from snapkit.archive import Source
@@ -36,7 +37,7 @@ from snapkit.snapshot.opening import StateWriter
 
 CHUNK = 1 << 18  # bytes that are read at once
 #: The checks for errors that crash a real leader during a restore.
-_CRASHING_CHECKS = {"state.field-type", "state.not-a-map", "state.depth", "state.event-sink", "state.unknown-type"}
+_CRASHING_CHECKS = {"state.field-type", "state.not-a-map", "state.depth", "state.event-sink"}
 
 
 class ServedState:
@@ -214,14 +215,16 @@ def temporary_file(name: str, in_memory: bool) -> IO[bytes]:
     return file
 
 
-def open_restored(file: IO[bytes], now: datetime | None, in_memory: bool) -> ServedState:
-    """Open an archive that was sent for a restore. Reject it if a real server would reject it or crash."""
+def open_restored(file: IO[bytes], now: datetime | None, in_memory: bool, served: Snapshot) -> ServedState:
+    """Open an archive that was sent to replace a state. Reject it if a real server would reject it or crash."""
     file.seek(0)
     try:
         reason = _nomad_error(archive.read_unwrapped(file))
         if reason is None:
             state = ServedState(file, now, in_memory)
-            reason = _crash_reason(file)
+            # The served release knows the record types of its own state, also those that snapkit lacks.
+            has_other_types = bool(set(state.snapshot.table_sizes) - {*served.table_sizes, *BY_TABLE})
+            reason = _crash_reason(file, has_other_types)
             if reason is None:
                 return state
             state.close()
@@ -248,11 +251,11 @@ def _nomad_error(sent: archive.Archive) -> str | None:
     return None
 
 
-def _crash_reason(file: IO[bytes]) -> str | None:
+def _crash_reason(file: IO[bytes], has_other_types: bool) -> str | None:
     """Return the first finding that would crash a real leader."""
     file.seek(0)
     for finding in verify(file, level="records", most=1).finding_list:
-        if finding.check in _CRASHING_CHECKS:
+        if finding.check in _CRASHING_CHECKS or (has_other_types and finding.check == "state.unknown-type"):
             return f"{finding.place}: {finding.message} (a real leader panics here)"
     return None
 
