@@ -102,7 +102,8 @@ def _on_run(action: Action, jobs: Mapping[Key, _LastVersions]) -> Action:
         return as_purge_of_run(replace(action, before=None), job, run.removeprefix(f"{job[1]}/"))
     if action.before is None and action.after is not None:
         parent = version_of_run(action.after, *jobs[job]) if job in jobs else None
-        return replace(action, action=Verb.DISPATCHED, key=job, before=parent, after=run_as_job(action.after, parent))
+        verb = Verb.FORCED_RUN if run.rpartition("/")[2].startswith("periodic-") else Verb.DISPATCHED
+        return replace(action, action=verb, key=job, before=parent, after=run_as_job(action.after, parent))
     return action
 
 

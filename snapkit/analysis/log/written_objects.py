@@ -7,6 +7,7 @@ track the previous version of each object.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache, cached_property
 from itertools import chain
@@ -59,6 +60,8 @@ from snapkit.snapshot.record_keys import keys
 
 #: Actions after which an object does not exist.
 DELETIONS = (Verb.DELETED, Verb.PURGED)
+#: The end of the ID of a dispatched job. If that job is periodic, its runs have a further part.
+_DISPATCHED = re.compile(r"/dispatch-[^/]*$")
 #: The action of a write that the servers rejected.
 REJECTED = "tried to write"
 #: The tables whose objects are never complete in a request: clients send only the state of their allocations, servers
@@ -125,7 +128,7 @@ def _request_phrase(request: RequestType, values: Mapping[str, Buffer]) -> Phras
             return Verb.ENDED_DRAIN
         case "NodeUpdateEligibility":
             return f"made {field_of(values, 'Eligibility')}"
-        case "JobRegister" if "/dispatch-" in text_of(values.get("Job", EMPTY_MAP), "ID"):
+        case "JobRegister" if _DISPATCHED.search(text_of(values.get("Job", EMPTY_MAP), "ID")):
             return Verb.DISPATCHED if not index_of(values["Job"]) else request.action
         case "AllocUpdateDesiredTransition":
             return _transition_verb(values)

@@ -65,4 +65,5 @@ def changed_settings(action: Action) -> Sequence[ChangedSetting]:
     """Return the settings that a new job version changed; empty for other actions."""
     if action.action != Verb.REGISTERED:
         return []
-    return [ChangedSetting(each.path, *split_path("jobs", each.path), *each.values(None)) for each in action.changes]
+    known = (each for each in action.changes if not each.is_unknown)  # Nomad may have set the others.
+    return [ChangedSetting(each.path, *split_path("jobs", each.path), *each.values(None)) for each in known]

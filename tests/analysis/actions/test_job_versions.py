@@ -84,17 +84,19 @@ NEXT_VERSIONS = {
 
 @pytest.mark.parametrize("change", NEXT_VERSIONS)
 @pytest.mark.parametrize(
-    ("index", "priority", "expected"),
-    [(31, 50, "launched"), (80, 50, "dispatched"), (31, 99, "dispatched")],
+    ("index", "priority", "differs"),
+    [(31, 50, False), (80, 50, True), (31, 99, True)],
     ids=["concurrent", "much later", "altered"],
 )
-def test_only_a_concurrent_launch_can_have_the_previous_version(change, index, priority, expected):
+def test_only_a_concurrent_launch_can_have_the_previous_version(change, index, priority, differs):
     current = NEXT_VERSIONS[change]
     name = f"web/periodic-{samples.SECONDS + index}"
     run = PERIODIC | version(0, index, priority, Type="batch", ID=name, ParentID="web", CreateIndex=index)
     after = snapshot(90, jobs=[current, run], job_versions=[PERIODIC, current, run])
     history = snapkit.history("jobs/default/web", snapshot(20, PERIODIC), after).frame
-    assert history.Action.iloc[-1] == expected
+    assert history.Action.iloc[-1] == "launched"
+    listed = snapkit.actions(snapshot(20, PERIODIC), after, between=True).query("Action == 'launched'")
+    assert listed.Description.str.contains("differs from its job").any() == differs
 
 
 NAME = "snapkit-probe-0123abcd"
