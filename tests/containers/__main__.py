@@ -18,7 +18,7 @@ def log(text):
 def main():
     parser = argparse.ArgumentParser("python -m tests.containers", description=__doc__)
     parser.add_argument("way", choices=WAYS)
-    parser.add_argument("--release", choices=RELEASES[:2], default=RELEASES[0])
+    parser.add_argument("--release", default=RELEASES[0], help="the name of a folder in .nomad: 1.9.7 or later")
     parser.add_argument("--folder", type=Path, help="a new folder for the logs, the journal and Nomad's answers")
     parser.add_argument("--patience", type=float, default=20, help="seconds in which a fault may go away (20)")
     given = parser.parse_args()

@@ -1,5 +1,6 @@
 """What surrounds the operator: the cluster, its users, and a log of all that happens."""
 
+import re
 import time
 
 from tests.containers.cluster import until
@@ -59,7 +60,8 @@ class Incident:
         self.terminal.export(NOMAD_TOKEN=self.cluster.token, SNAPKIT_TOKEN_AFTER=old_token)
         self.cluster.token = old_token  # The next request of a test comes after the restore.
         sizes = {log: log.stat().st_size for log in logs}
-        until(lambda: all(b"heartbeat" in log.read_bytes()[size:] for log, size in sizes.items()), "the clients")
+        has_noticed = re.compile(rb"heartbeat|re-registering node").search  # The latter since Nomad 2.0.7.
+        until(lambda: all(has_noticed(log.read_bytes()[size:]) for log, size in sizes.items()), "the clients")
         self.say("The server was replaced")
 
     def repair(self, outcome):

@@ -1,7 +1,8 @@
 """A cluster of any size in this process, with a simulated clock. It counts the requests.
 
-Its clients behave like those of Nomad 1.11: they have no statistics, and never report a dead allocation. Its scheduler
-replaces a stopped allocation at once, on the first eligible node of the job's pool, or later if there is none.
+Its clients behave like those of Nomad 1.11: they have no statistics, and never report a dead allocation. With
+`hides_secrets`, they behave like those of 2.0.6 and later. Its scheduler replaces a stopped allocation at once, on the
+first eligible node of the job's pool, or later if there is none.
 """
 
 import asyncio
@@ -75,6 +76,9 @@ class MockCluster(Client):
         self.silent = set()  # nodes
         self.stopping_until = {}  # by node, the time at which its client has stopped all removed allocations
         self.has_acls = True
+        self.hides_secrets = False
+        self.signals = "SIGHUP,SIGCONT"
+        self.signal_error = ""  # what a driver without signals responds
         self.stop_times = []  # of each allocation that was stopped
         self.data_dir = "/var/lib/nomad"
         self.places_missing = True  # False: as after a failed deployment
@@ -137,6 +141,7 @@ class MockCluster(Client):
                 is_system = job["Type"] == "system"
                 goals.jobs["default", name] = JobGoal(1, is_system, tuple(places[name]), len(places[name]), unproven)
         goals.started = dict.fromkeys(self.allocs, 2)
+        goals.last_events = dict.fromkeys(self.allocs, 2)
         return goals
 
     def nodes_of(self, job):
@@ -164,7 +169,7 @@ class MockCluster(Client):
             self.writes.append((method, path))
         if words[0] == "client":
             self.paths.add("/".join(word for word in words if word not in self.allocs))
-            value = self._on_client(words[1:], query)
+            value = self._on_client(words[1:], query | (body or {}))
         elif method == "GET":
             value = self._read(words, query)
         else:
@@ -187,6 +192,8 @@ class MockCluster(Client):
             return self._list(alloc, query["path"])
         if words[-1] == "restart":
             return None
+        if words[-1] == "signal":
+            return self._signal(alloc, query["Task"])
         if words[-1] == "stats":
             return self.statistics.get(alloc, dict)()
         if words[-1] == "checks":
@@ -198,7 +205,18 @@ class MockCluster(Client):
         self.with_data.discard(alloc)
         return None
 
+    def _signal(self, alloc, task):
+        state = self.allocs[alloc]["TaskStates"][task]
+        if alloc in self.ended or state["State"] != "running":
+            raise _error("rpc error: Task not running", 500)
+        state["Events"] = [*state["Events"], {"Type": "Signaling", "Time": state["Events"][-1]["Time"] + 1}][-10:]
+        self.allocs[alloc]["ModifyIndex"] += 1
+        if self.signal_error:
+            raise _error(self.signal_error, 500)
+
     def _list(self, alloc, directory):
+        if self.hides_secrets and "/secrets" in directory and alloc not in self.collected:
+            raise _error(f"rpc error: Reading secret file prohibited: {directory}", 500)
         path = f"{self.data_dir}/alloc/{alloc:36}/{directory}"
         disk = {"/": ["alloc", "t"], "alloc": ["data"], "alloc/data": [], "t/local": []}
         if directory in disk and alloc in self.with_data:
@@ -212,6 +230,8 @@ class MockCluster(Client):
         match words:
             case ["nodes"]:
                 return [dict(node) for node in self.node_stubs.values()]
+            case ["node", node]:
+                return self.node_stubs[node] | {"Attributes": {"os.signals": self.signals}}
             case ["jobs"]:
                 return [] if "prefix" in query else list(self.job_specs.values())
             case ["allocations"]:

@@ -81,6 +81,7 @@ class Recovery:
         run.safety = str(path_of("v2.0.5/friday"))  # Only its checksum is read.
         run.accepts = run.accepted = ()
         run.wants_raise = False
+        run.why_no_raise = ""
         run.begun = SimpleNamespace(accepted=())
         self.session = self.stack.enter_context(RestoreSession(run, None, backup, is_rollback=self.is_rollback))
         if self.newer:

@@ -1,10 +1,11 @@
-"""A reverse proxy on loopback that loses its route for chosen requests."""
+"""A reverse proxy on loopback that loses its route for chosen requests, or imitates a later release."""
 
 import http.client
 import re
 import threading
 from contextlib import closing, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qs, urlsplit
 
 #: What proxies send without a route
 NOT_FOUND = {
@@ -40,12 +41,30 @@ class Proxy(ThreadingHTTPServer):
         self._fault = fault
         self._has_begun = False
 
+    def translate(self, path, status, content):
+        """Return the status and the body that take the place of a response."""
+        return status, content
+
     def fault_for(self, request):
         self.seen.append(request)
         self._has_begun |= bool(re.fullmatch(self._request, request))
         if self._has_begun and self.turns and self.turns.pop(0) == "x":
             return FAULTS[self._fault]
         return None
+
+
+class LaterRelease(Proxy):
+    """Its agents claim to be Nomad 2.4.0, and refuse to list a task's secrets, as they do since 2.0.6."""
+
+    def translate(self, path, status, content):
+        url = urlsplit(path)
+        file = parse_qs(url.query).get("path", [""])[0]
+        is_secret = url.path.startswith("/v1/client/fs/") and re.match(r"/?[^/]+/secrets", file)
+        if is_secret and (status == 200 or file.endswith("api.sock")):
+            return 500, f"rpc error: Reading secret file prohibited: {file}".encode()
+        if url.path.startswith(("/v1/agent/", "/v1/node", "/v1/operator/autopilot/")):
+            content = re.sub(rb'("(?:build|Version|nomad\.version)":")\d+\.\d+\.\d+', rb"\g<1>2.4.0", content)
+        return status, content
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -58,16 +77,19 @@ class _Handler(BaseHTTPRequestHandler):
             self._respond(*fault)
             return
         with closing(http.client.HTTPConnection(self.server.upstream)) as upstream:
-            upstream.request(self.command, self.path, body, dict(self.headers))
+            upstream.request(self.command, self.path, body, dict(self.headers) | {"Accept-Encoding": "identity"})
             response = upstream.getresponse()
             content = response.read()
         if response.status == 404 and self.server.error_page is not None:
             self._respond(404, self.server.error_page)
             return
         headers = [pair for pair in response.getheaders() if pair[0].lower().startswith(("x-nomad", "digest"))]
-        self._respond(response.status, content, headers)
+        self._respond(*self.server.translate(self.path, response.status, content), headers)
 
     def do_PUT(self):
+        self.do_GET()
+
+    def do_POST(self):
         self.do_GET()
 
     def do_DELETE(self):
@@ -82,8 +104,8 @@ class _Handler(BaseHTTPRequestHandler):
 
 
 @contextmanager
-def proxy_to(address):
-    with Proxy(address) as proxy:
+def proxy_to(address, kind=Proxy):
+    with kind(address) as proxy:
         threading.Thread(target=proxy.serve_forever, args=(0.01,), daemon=True).start()
         try:
             yield proxy

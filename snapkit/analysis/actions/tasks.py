@@ -1,6 +1,7 @@
 """Finds the restarts and signals that users requested for tasks.
 
 Such a request goes to the client, and not into the Raft log. Only the task's events record it, without a token.
+SIGCONT is left out, because a restore sends it to each task, and it changes nothing.
 
 Source: Nomad's client/client.go (RestartAllocation) and client/allocrunner/alloc_runner.go (Signal).
 """
@@ -11,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from snapkit._internal.model.allocations import HARMLESS_SIGNAL
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import entries, maps, pack, pick, text_field
 from snapkit.analysis.actions.objects import Action
@@ -71,6 +73,7 @@ def _request_of(event: Mapping[bytes, Any]) -> _Request | None:
     ):
         return _Request(Verb.RESTARTED, time)
     if event.get(b"Type") == b"Signaling" and event.get(b"DisplayMessage") == _SIGNAL:
-        details = dict(entries(event, b"Details"))
-        return _Request(Verb.SIGNALLED, time, text_field(details.get(b"signal")))
+        signal = text_field(dict(entries(event, b"Details")).get(b"signal"))
+        if signal != HARMLESS_SIGNAL:
+            return _Request(Verb.SIGNALLED, time, signal)
     return None

@@ -18,6 +18,7 @@ from snapkit._internal.display.text import key_text, listed
 from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.model.responses import JobVersions
 from snapkit._internal.model.scheduling import Deployment
+from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit._internal.procedures import RESTART_AGENT
 from snapkit.analysis.health.reverts import choose_revert
 from snapkit.client.client import Client
@@ -37,6 +38,8 @@ from snapkit.restore.messages import (
     status_command,
 )
 from snapkit.restore.planning.deployments import COLLECTED, UnfinishedDeployment, collected_deployment, if_unfinished
+
+COLLECT_FIRST = "First have the clients delete the directories of the batch jobs, with their files and logs:"
 
 
 def operator_steps(
@@ -154,6 +157,12 @@ def _wait_for_reports(allocations: Sequence[Allocation]) -> Iterator[OperatorSte
 def _collect_command(allocation: Allocation) -> str:
     path = f"/v1/client/allocation/{quote(allocation.id, safe='')}/gc?namespace={quote(allocation.job[0], safe='')}"
     return f"nomad operator api -X PUT {shlex.quote(path)} </dev/null"
+
+
+def collect_commands(leftovers: Iterable[Allocation]) -> list[str]:
+    """Return the commands for stopped batch allocations. No repair collects these, so a restart alone frees nothing."""
+    batch = [each for each in leftovers if each.job_type not in LONG_RUNNING_TYPES and each.sign != "forgotten"]
+    return [_collect_command(allocation) for allocation in batch]
 
 
 def _replace_sticky(dead: Allocation) -> OperatorStep:

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.client.client import Client
 from snapkit.client.typed_reads import list_allocation_details, list_nodes
-from snapkit.restore.clients.liveness import observe
+from snapkit.restore.clients.liveness import observe, signal_tasks
 from snapkit.restore.journal import JournalEntry, newest_restore
 from snapkit.restore.planning.job_effect_types import JobEffect, StickyDisk
 from snapkit.restore.sticky_disks.disk_list import DiskRecord, SavedDisk, read_record
@@ -86,6 +86,7 @@ def _without_processes(client: Client, allocations: Collection[str]) -> set[str]
     stubs = [stub for stub in listed if not stub.is_incomplete and stub.ClientStatus != "pending"]
     ready = {node.ID: node for node in list_nodes(client) if node.Status == "ready"}
     observations = observe(client, stubs, ready, without_checks=allocations)
+    observations |= signal_tasks(client, [stub for stub in stubs if observations[stub.ID].liveness == "unknown"], ready)
     ended = [stub for stub in stubs if observations[stub.ID].liveness in ("ended", "forgotten")]
     # A task that has only just exited has its own data. Its client has reported that exit by now.
     indexes = {stub.ID: stub.ModifyIndex for stub in list_allocation_details(client)}

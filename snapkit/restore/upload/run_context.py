@@ -20,6 +20,7 @@ from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.options import Options
 from snapkit.restore.outcome.result import Outcome
 from snapkit.restore.planning.plan import Plan
+from snapkit.restore.planning.raise_limit import why_raise_is_untested
 from snapkit.restore.upload.check_result import CheckResult
 from snapkit.restore.upload.plaintext_warning import plaintext_left
 
@@ -49,12 +50,15 @@ class RestoreRun:
             raise ChainError(message, str(journal.path), "Specify another file.") from error
         self.journal = journal
         self.wants_rollback = False
-        self.wants_raise = options.raise_index  # A runbook sets this instead of the option, because it asks first.
         self.accepts: Collection[str] = ()  # the IDs of the checks whose errors a resume accepts too
         self._given_keystore = options.keystore
         self.plan = Plan.from_json(self.begun.plan, str(journal.path))
+        self.why_no_raise = why_raise_is_untested(self.plan) if options.raise_index else ""
+        # A runbook sets this instead of the option, because it asks first.
+        self.wants_raise = options.raise_index and not self.why_no_raise
         self.options = replace(
             options,
+            raise_index=self.wants_raise,
             keystore=options.keystore or self.plan.archive.get("keystore"),
             allow_changes=options.allow_changes or self.begun.allow_changes,
         )

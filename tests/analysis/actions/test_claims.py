@@ -2,6 +2,8 @@
 
 from itertools import combinations
 
+import pytest
+
 import snapkit
 from tests.cli import output_of
 from tests.histories.series import series_named
@@ -37,14 +39,21 @@ def test_a_cluster_without_acls_has_no_tokens():
     assert "snapkit log" not in output_of("who", series.files[-1], "--did")
 
 
-def test_a_restart_and_a_signal_are_listed_once():
+def test_a_restart_is_listed_once_and_sigcont_never():
     series = series_named("without-acls-1.9.7")
     actions = series.ask(snapkit.actions, *series.snapshots, log=None)
     assert list(actions.query("Table == 'allocs'")["Summary"]) == [
         "restarted alloc site.g[0]: ID d7fc9bdd, task t",
-        "signalled alloc site.g[1]: ID eea07900, task t, SIGCONT",
     ]
     assert "was restarted." in output_of("timeline", *series.files, "--job", "site")
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(("signal", "verbs"), [("SIGHUP", ["signalled"]), ("SIGCONT", [])])
+def test_the_signal_of_a_restore_is_no_action_of_a_user(signal, verbs):
+    event = {"Type": "Signaling", "DisplayMessage": "Task being sent a signal", "Details": {"signal": signal}}
+    alloc = {"ID": "a", "ModifyIndex": 5, "TaskStates": {"t": {"Events": [event | {"Time": 1795471700 * 10**9}]}}}
+    assert list(snapkit.actions(archive({"allocs": [alloc]}, 10, "2-10-1795471711682"))["Action"]) == verbs
 
 
 def test_a_template_is_no_user():

@@ -165,7 +165,7 @@ def test_a_service_on_a_node_that_was_gone_before_the_restore_is_down():
     cluster.silent.update(cluster.node_stubs)
     workloads = JobWatch(cluster, cluster.goals(), LastReports(gone={"n0"})).read()
     assert workloads.down == (("default", "moved"),)
-    assert severities(workloads) == {"check.job-down": "error", "check.job-unknown": "warning"}
+    assert severities(workloads) == {"check.job-down": "error", "check.job-unknown": "error"}
     assert "/v1/node/n0/purge" in next(job_findings(workloads, is_final=True)).command
 
 
@@ -317,7 +317,7 @@ def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(j
     cluster = MockCluster(1)
     (dead,) = cluster.add_job("web", ["n0"])
     cluster.ended.add(dead)
-    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._from_sockets", lambda *_: "forgotten")
+    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._from_socket", lambda *_: "forgotten")
     goals = cluster.goals()
     goals.jobs["default", "web"] = replace(goals.jobs["default", "web"], failed_version=1)
     cluster.goals = lambda: goals
@@ -331,7 +331,7 @@ def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(j
 def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_waited_for(journal, monkeypatch):
     cluster = MockCluster(1)
     cluster.ended.update(cluster.add_job("db", ["n0"], port=5432))
-    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._from_sockets", lambda *_: "forgotten")
+    monkeypatch.setattr("snapkit.restore.clients.liveness._NomadClient._from_socket", lambda *_: "forgotten")
     watch = JobWatch(cluster, cluster.goals())
     _, workloads = repairer(cluster, journal, watch).run(["db"], 120, {"n0"})
     assert (len(cluster.allocs), len(workloads.leftovers)) == (1, 1)

@@ -12,6 +12,7 @@ from tests.support import samples
 BACKUP = {
     "jobs": [
         {"Namespace": "default", "ID": "finished", "Type": "batch", "Status": "dead"},
+        {"Namespace": "default", "ID": "purged", "Type": "batch", "Status": "running"},
         {"Namespace": "default", "ID": "web", "Type": "service", "Status": "running"},
     ],
     "deployments": [{"ID": "d", "Status": "successful"}],
@@ -23,11 +24,11 @@ BACKUP = {
     ("last_write", "places"),
     [
         (10**9, {"table jobs, default/web"}),
-        (1, {"table jobs, default/web", "table jobs, default/finished", "table deployments"}),
+        (1, {*(f"table jobs, default/{job}" for job in ("web", "finished", "purged")), "table deployments"}),
     ],
     ids=["deleted since", "never restored"],
 )
-def test_only_what_had_ended_may_be_gone_and_only_after_a_write(last_write, places):
+def test_only_what_can_have_ended_may_be_gone_and_only_after_a_write(last_write, places):
     indexes = [{"Key": row, "Value": last_write} for row in ("jobs", "deployment")]
     with snapkit.open(samples.archive(BACKUP)) as backup, snapkit.open(samples.archive({"indexes": indexes})) as live:
         drift = compare(backup, live)

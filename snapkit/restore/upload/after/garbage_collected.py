@@ -37,7 +37,7 @@ class Collected:
         return table in _OF_SCHEDULER and self._was_written(table)
 
     def includes(self, table: str, key: tuple[Any, ...]) -> bool:
-        """Whether an object is gone that had ended in the restored state, or a root key that nothing needs now."""
+        """Whether an object is gone that had ended in the restored state, a batch job, or an unneeded root key."""
         packed = self._restored.records(table).get(key)
         if packed is None or key in self._live.records(table) or not self._was_written(table):
             return False
@@ -48,7 +48,8 @@ class Collected:
             return self.includes("jobs", policy.job_key)
         if table == "jobs":
             job = decoded(packed, Job) or Job()
-            return job.is_gcable and job.key not in self._tagged_jobs
+            # A batch job may have ended since, and the outcome advises a purge if it has.
+            return job.can_complete or (job.is_gcable and job.key not in self._tagged_jobs)
         if table == "nodes":
             node = decoded(packed, Node) or Node()
             return node.is_terminal

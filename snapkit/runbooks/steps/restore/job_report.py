@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from snapkit._internal.display.text import key_text, listed
@@ -18,15 +19,16 @@ class JobReport:
 
     workloads: Workloads
     repair: Repair
+    unknown: Collection[JobKey]  # the jobs whose state is unknown, unless the operator has accepted that
 
     @property
     def _unconfirmed(self) -> list[JobKey]:
-        """The jobs that should work, and are down or on a client that does not respond."""
+        """The jobs that should work, and are down or unknown."""
         workloads = self.workloads
-        jobs = set(workloads.down)
+        jobs = {*workloads.down, *self.unknown}
         for allocation in workloads.allocations:
             is_due = allocation.job in workloads.counts or allocation.job in self.repair.restarted
-            if is_due and (allocation.state in ("lost", "failed") or allocation.sign == "silent"):
+            if is_due and allocation.state in ("lost", "failed"):
                 jobs.add(allocation.job)
         for job in self.repair.restarted.keys() - workloads.counts.keys():  # batch jobs
             if workloads.jobs.get(job) == "starting":

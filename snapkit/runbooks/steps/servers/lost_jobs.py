@@ -24,6 +24,10 @@ REPORT_TIME = 45.0  # seconds in which it then reports the tasks that a reboot h
 MAX_LISTED = 10  # jobs in a sentence
 _STATE_GONE_BACK = manual_page("broken-server.md#the-state-has-gone-back")
 _CHECK_AGAIN = "Run the step “Check the result” again before you restart an agent."
+_LOOK_ON_NODES = (
+    "Since Nomad 2.0.6, clients don't show that. Look for the processes on the nodes before you restart an agent. "
+    f"If some are missing, follow {_STATE_GONE_BACK}."
+)
 _IF_GONE = "If a node is gone, Nomad by default moves its jobs 5 minutes after the election, with empty sticky disks."
 
 
@@ -40,6 +44,7 @@ def check_jobs(run: Runbook, download: Callable[[], Snapshot], text: str, *, may
         with download() as live:
             workloads, lost = _watch(run, Goals(live))
             doubtful = {each.job for each in workloads.allocations if each.state in ("unknown", "lost")}
+            silent = {each.job for each in workloads.allocations if each.sign == "silent"}
             route = restore_route(live, doubtful)
     except SnapshotError as error:  # The servers are recovered all the same.
         return JobCheck("The jobs were not checked.", f"{as_sentence(error.message)} {_CHECK_AGAIN}")
@@ -56,8 +61,8 @@ def check_jobs(run: Runbook, download: Callable[[], Snapshot], text: str, *, may
             pause(f"{text} But {problem}", advice)
         tasks.append(f"{problem} If the servers have lost writes, follow {_STATE_GONE_BACK}.")
     if unknown := doubtful - lost:
-        tasks.append(f"The clients of {_join_job_names(unknown)} have not confirmed that the tasks run. {_CHECK_AGAIN}")
-        tasks.append(_IF_GONE)
+        tasks.append(f"The clients of {_join_job_names(unknown)} have not confirmed that the tasks run.")
+        tasks += [_CHECK_AGAIN, _IF_GONE] if unknown & silent else [_LOOK_ON_NODES]
     if idle := [job for job, state in workloads.jobs.items() if state in ("starting", "failed")]:
         tasks.append(f"These jobs do not run, or not yet: {_join_job_names(idle)}. `nomad job status` shows why.")
     return JobCheck(workloads.summary, " ".join(tasks))
