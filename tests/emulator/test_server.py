@@ -651,13 +651,13 @@ def test_python_nomad_can_read(friday: ServedCluster) -> None:
 
 def test_an_invalid_policy_stays_unchanged(serve: Callable[..., ServedCluster]) -> None:
     def rename(policy: dict[bytes, Any]) -> bool:
-        policy[b"Rules"] = b'namespace "default" { policy = "bogus" }'
+        policy[b"Rules"] = b'namespace "default" { policy = ["read"] }'
         return True
 
     cluster = serve(with_changes({"acl_policies": rename}))
     answer = ask(cluster, "/v1/acl/policy/ops-read")
     assert answer.ok
-    assert answer.json()["Rules"].endswith('"bogus" }'), "shown, though it grants nothing"
+    assert answer.json()["Rules"].endswith('["read"] }'), "shown, though it grants nothing"
     assert ask(cluster, "/v1/nodes", TOKENS["new"]["SecretID"]).status_code == 403
 
 
