@@ -67,7 +67,7 @@ def lose_server(site):
 def restore(site):
     """Plan the restore, save any sticky disks, and upload. Return the screen of the plan, and the outcome."""
     plan = run("restore", "night.snap", "--plan", "-o", "plan.json").out
-    if " save" in plan:
+    if ".disks.txt save" in plan:
         script("save", plan)
     confirmation = snapkit.plan_restore(site.client, "night.snap").confirmation
     options = "--apply", "plan.json", "--journal", "restore.jsonl", "--confirm", confirmation, "--allow-changes"
