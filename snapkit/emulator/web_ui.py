@@ -101,6 +101,8 @@ class WebUI:
         moved = content.replace(b'="/ui/', f'="{html.escape(prefix)}/ui/'.encode())
         # The UI's configuration is in a <meta> element, as percent-encoded JSON.
         moved = moved.replace(b"%22%2Fui%2F%22", f"%22{prefix}/ui/%22".replace("/", "%2F").encode())
+        # Since Nomad 2.1, the UI sends blocking queries over a WebSocket by default. This server has only HTTP.
+        moved = moved.replace(b"%22watcherWebSockets%22%3Atrue", b"%22watcherWebSockets%22%3Afalse")
         if prefix:  # a proxy sandboxes the page in an opaque origin, so it can change only the URL fragment
             moved = re.sub(rb"(%22locationType%22%3A%22)\w+", rb"\1hash", moved)
             moved += _blocked_notice(prefix).encode()

@@ -114,6 +114,29 @@ def test_the_link_logs_in_and_the_page_says_that_it_is_a_backup(cluster: ServedC
     other.close()
 
 
+def test_a_write_appears_without_a_reload_and_the_page_throws_no_error(browser: Any, web_ui: None) -> None:
+    # Each page has its own context, because the blocking queries of two pages would use up the connections of one.
+    with (
+        snapkit.serve(RECORDED / "cluster.snap") as served,
+        browser.new_page() as acting,
+        browser.new_page() as watching,
+    ):
+        served.ui()
+        errors: list[str] = []
+        for page in (acting, watching):
+            page.set_default_timeout(TIMEOUT * 1000)
+            page.add_init_script(f"localStorage.nomadTokenSecret = '{served.token}'")
+            page.on("pageerror", lambda error: errors.append(str(error)))
+            page.goto(f"{served.address}/ui/jobs/web@shop")
+            page.wait_for_function(r"() => /Version\s+3/.test(document.body.innerText)")
+        acting.get_by_role("button", name="Stop Job").click()
+        acting.get_by_role("button", name="Yes, Stop Job").click()
+        for page in (acting, watching):  # A stop makes a new version.
+            page.wait_for_function(r"() => /Version\s+4/.test(document.body.innerText)")
+        picture(watching, "stopped-job")
+        assert errors == []
+
+
 # -- the days of a week
 
 
@@ -291,6 +314,8 @@ def test_the_snapshot_viewer_opens_the_web_ui(web_ui: None, lab: Lab, browser: A
         assert asked
         ours = (f"{lab.address}/", "data:")
         assert [url for url in asked if not url.startswith(ours)] == []
+        # The browser notes the request of `RIGHTS`, and the answer 404 for live statistics.
+        lab.errors[:] = [error for error in lab.errors if not re.search("/api/contents|/stats$", error)]
 
 
 def test_a_notebook_shows_the_web_ui(web_ui: None, lab: Lab, browser: Any) -> None:

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from unittest import mock
+from urllib.parse import quote, unquote
 
 import pytest
 import requests
@@ -97,6 +98,15 @@ def test_job_statuses_wait_until_a_listed_job_changes_or_is_deleted(body: Any) -
                 answer = waiting.result(10)
             assert int(answer.headers["X-Nomad-Index"]) > int(index)
         assert "web" not in {job["ID"] for job in answer.json()}
+
+
+def test_the_ui_is_told_to_wait_over_http_instead_of_a_websocket(tmp_path: Path) -> None:
+    config = quote('{"APP":{"blockingQueries":true,"watcherWebSockets":true}}')
+    (tmp_path / "index.html").write_text(f'<head><meta name="nomad-ui/config/environment" content="{config}"></head>')
+    with snapkit.serve(RECORDED / "cluster.snap") as cluster:
+        page = requests.get(cluster.ui(tmp_path), timeout=30).text
+    (served,) = re.findall('environment" content="(.*?)"', page)
+    assert json.loads(unquote(served)) == {"APP": {"blockingQueries": True, "watcherWebSockets": False}}
 
 
 # -- login links
