@@ -70,3 +70,11 @@ def test_pruning_keeps_the_original_and_names_the_copy(folder):
     ran = run("fleet", "check", folder, "--now", "2027-01-10T17:00:00Z", "--keep", "daily=3", "--prune")
     assert sorted(path.name[8:-5] for path in folder.iterdir()) == ["08-1612", "08-1614", "09-1612", "10-1612"]
     assert "1614.snap (filtered copy)" in " ".join(ran.out.split())
+
+
+def test_a_file_with_a_wrong_checksum_is_no_original(folder):
+    shutil.copy(of_2_1("filtered-job"), folder / "new.snap")
+    content = bytearray(of_2_1(5).read_bytes())
+    content[-8] ^= 1  # the checksum of gzip
+    (folder / "2027-01-08-1612.snap").write_bytes(content)
+    assert copies(folder) == {}

@@ -146,7 +146,7 @@ def enter_series(
 
 def series_of(files: Sequence[Snapshot | str], *, older: int = 0, notes_left_out: bool = True) -> Series:
     """Return open snapshots as a series without those that a restore discarded. A string names a damaged file."""
-    snapshots = _without_filtered([each for each in files if isinstance(each, Snapshot)])
+    snapshots = without_filtered([each for each in files if isinstance(each, Snapshot)])
     lost = discarded(snapshots)
     if lost and notes_left_out:
         warn(describe_discarded(lost))
@@ -157,7 +157,7 @@ def series_of(files: Sequence[Snapshot | str], *, older: int = 0, notes_left_out
     return Series(kept, None, left_out, [each for each in skipped if isinstance(each, str)], older)
 
 
-def _without_filtered(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
+def without_filtered(snapshots: Sequence[Snapshot]) -> list[Snapshot]:
     """Leave out each filtered copy of another snapshot, with a note. What it lacks would look deleted."""
     by_position = {str(position): each for position, each in enumerate(snapshots) if not each._lacks_records}
     saves = saves_of({position: each.archive.meta for position, each in by_position.items()})

@@ -31,7 +31,7 @@ class BatchQueues:
         config = self.configs.get(job.NodePool)
         if config is None or job.Type != "batch":
             return False
-        tenants = config.DynamicPriority and config.DynamicPriority.TenantFairshare
+        tenants = config.DynamicPriority.TenantFairshare if config.DynamicPriority else None
         if tenants is None or tenants.TenantType != "metadata":
             return True
         return bool((decoded(job.Meta, dict[str, str]) or {}).get(tenants.MetadataKey))  # It needs a tenant.

@@ -56,9 +56,9 @@ def waiting_suspects(outage: Outage, job: Job) -> Iterator[SuspectChange]:
             suspect = SuspectChange(action, Rank.PROVEN, [link])
             yield suspect.because(f"job {name} blocks the batch queue of node pool {job.NodePool}")
         return
-    action = outage.switched("PauseEvalBroker", to=False)
-    if action is not None and action.before is not None and job.JobModifyIndex < action.latest_index:
-        suspect = SuspectChange(action, Rank.FITS, [f"Job {outage.name} was submitted before the pause ended."])
+    resume = outage.switched("PauseEvalBroker", to=False)
+    if resume is not None and resume.before is not None and job.JobModifyIndex < resume.latest_index:
+        suspect = SuspectChange(resume, Rank.FITS, [f"Job {outage.name} was submitted before the pause ended."])
         yield suspect.because("Nomad did not pass the job to a scheduler at the end of a pause")
 
 
