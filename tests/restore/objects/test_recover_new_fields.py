@@ -1,17 +1,21 @@
 """`recover` writes what somebody has changed, and nothing that a server has set, in known and in unknown fields."""
 
 import copy
+import io
 from dataclasses import replace
 
 import pytest
 
 import snapkit
+from snapkit import archive
 from snapkit._internal.model.responses import JobPlan
 from snapkit.client.cluster_errors import ServerError
 from snapkit.restore import recover as module
 from snapkit.restore.objects.api_objects import api_objects
 from snapkit.restore.objects.live_differences import differences
 from snapkit.restore.recover import RecoverError, changed_objects, recover
+from snapkit.snapshot.edit import edited
+from tests.conftest import path_of
 from tests.support import samples
 from tests.support.series_2_1 import of_2_1
 
@@ -90,6 +94,21 @@ def saved_and_live(table, saved, live, is_rewritten):
 def test_an_unknown_field_counts_if_somebody_may_have_set_it(table, saved, live, if_untouched, if_rewritten):
     found = [any(differences(*saved_and_live(table, saved, live, each), None)) for each in (False, True)]
     assert found == [if_untouched, if_rewritten]
+
+
+def test_a_variable_with_an_unknown_field_is_recovered_with_a_note():
+    def add_field(variable):
+        variable[b"Later"] = 1
+        return True
+
+    out = io.BytesIO()
+    with snapkit.open(path_of("v2.0.5/thursday")) as snap:
+        state = b"".join(edited(snap, {"variables": add_field}))
+        archive.write_to(out, snap.archive.meta, [state], len(state))
+    with snapkit.open(out.getvalue()) as snap:
+        [variable] = api_objects(snap, "variables/payments/psp/credentials")
+    assert variable.body["Items"]
+    assert "without Later" in variable.notes[0]
 
 
 @pytest.fixture
