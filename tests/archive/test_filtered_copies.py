@@ -78,3 +78,8 @@ def test_a_file_with_a_wrong_checksum_is_no_original(folder):
     content[-8] ^= 1  # the checksum of gzip
     (folder / "2027-01-08-1612.snap").write_bytes(content)
     assert copies(folder) == {}
+
+
+def test_a_copy_is_no_side_of_the_diff_of_a_series():
+    ran = run("diff", of_2_1(4), of_2_1(5), of_2_1("filtered-job"))
+    assert ("filtered copy" in ran.err, "5-queue-stuck" in ran.out, "default/shop" in ran.out) == (True, True, False)

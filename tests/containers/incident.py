@@ -1,6 +1,5 @@
 """What surrounds the operator: the cluster, its users, and a log of all that happens."""
 
-import re
 import time
 
 from tests.containers.cluster import until
@@ -58,10 +57,14 @@ class Incident:
             self.cluster.put("namespace/scratch", {"Name": "scratch"})
             self.cluster.delete("namespace/scratch")
         self.terminal.export(NOMAD_TOKEN=self.cluster.token, SNAPKIT_TOKEN_AFTER=old_token)
-        self.cluster.token = old_token  # The next request of a test comes after the restore.
         sizes = {log: log.stat().st_size for log in logs}
-        has_noticed = re.compile(rb"heartbeat|re-registering node").search  # The latter since Nomad 2.0.7.
-        until(lambda: all(has_noticed(log.read_bytes()[size:]) for log, size in sizes.items()), "the clients")
+
+        def have_noticed():
+            have_registered = len(self.cluster.get("nodes")) == len(logs)  # Since Nomad 2.0.7, they do that.
+            return have_registered or all(b"heartbeat" in log.read_bytes()[size:] for log, size in sizes.items())
+
+        until(have_noticed, "the clients")
+        self.cluster.token = old_token  # The next request of a test comes after the restore.
         self.say("The server was replaced")
 
     def repair(self, outcome):

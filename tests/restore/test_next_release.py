@@ -14,6 +14,7 @@ from tests.cli import run
 from tests.conftest import ROOT
 from tests.restore.recovery import FOLLOWS
 from tests.restore.restoring import CONFIRM, FRIDAY, found
+from tests.support.series_2_1 import of_2_1
 
 pytestmark = pytest.mark.essential
 
@@ -87,3 +88,11 @@ def test_a_saved_disk_that_is_not_seen_in_use_leaves_a_step(recovery, progress, 
     recovery.session.record_disks(DiskRecord(disks=(disk,), waived=frozenset(waived)))
     checked = replace(recovery.checked, arrivals=[Arrival(disk, ("default", "db"), progress, "n0")])
     assert [step.job for step in next_steps(recovery.session, checked)] == [("default", "db")] * has_step
+
+
+def test_jobs_in_a_batch_queue_are_no_pending_evaluations(serve):
+    with snapkit.open(of_2_1(5)) as backup:
+        confirm = backup.cluster_id[:8]
+    serve(of_2_1(5), "2.1.1")
+    ran = restore(confirm, backup=of_2_1(5))
+    assert (json.loads(ran.out)["StateOk"], "Pending evaluations" in ran.out) == (True, False), ran

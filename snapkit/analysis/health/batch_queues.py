@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from operator import attrgetter
 
-from snapkit._internal.model.decoding import decoded, read
+from snapkit._internal.model.decoding import decoded, read_intact
 from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.model.nodes import NodePool
 from snapkit._internal.model.scheduling import Eval
@@ -21,11 +21,12 @@ class BatchQueues:
     """The batch queues in a snapshot. `evals_of` returns the evaluations of a job."""
 
     def __init__(self, snapshot: Snapshot, evals_of: Callable[[JobKey], Sequence[Eval]]) -> None:
-        pools = read(snapshot, "node_pools", NodePool)
+        pools = read_intact(snapshot, "node_pools", NodePool)
         self.configs = {pool.Name: pool.BatchQueueConfig for pool in pools if pool.BatchQueueConfig is not None}
         self._evals_of = evals_of
+        jobs = read_intact(snapshot, "jobs", Job) if self.configs else ()
         #: The jobs that have to pass a queue, whether or not they still wait in it.
-        self.jobs = {job.key: job for job in read(snapshot, "jobs", Job) if self._takes(job)} if self.configs else {}
+        self.jobs = {job.key: job for job in jobs if self._takes(job)}
 
     def _takes(self, job: Job) -> bool:
         config = self.configs.get(job.NodePool)
