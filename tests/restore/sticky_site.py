@@ -16,7 +16,7 @@ import pytest
 
 import snapkit
 from tests.cli import run
-from tests.support.agents import agent, binary, servers, until, wait_for_key, wait_for_leader
+from tests.support.agents import agent, binary, bootstrap, servers, until, wait_for_key, wait_for_leader
 from tests.support.shells import pause
 
 #: The clients collect as by default, but regardless of this machine's disk. `full` is always above its limit.
@@ -27,22 +27,23 @@ needs_clients = pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("jq"), 
 
 
 @contextmanager
-def sticky_site(folder, monkeypatch, *names, **settings):
+def sticky_site(folder, monkeypatch, *names, acls=False, **settings):
     """Start a server and these clients, with further settings. `folder` becomes the current directory."""
-    common = {"enable_debug": True, "acl": {"enabled": False}}
+    common = {"enable_debug": True, "acl": {"enabled": acls}}
     with ExitStack() as stack:
         # The clients notice a new server at their next heartbeat.
         (server,) = stack.enter_context(servers(folder, 1, server={"min_heartbeat_ttl": "2s"}, **common))
-        wait_for_key(server.address, "")
+        token = bootstrap(server.address) if acls else ""
+        wait_for_key(server.address, token)
         nodes = {}
         for name in names:
             client = {"enabled": True, "servers": [f"127.0.0.1:{server.ports['rpc']}"]}
             client |= {"gc_disk_usage_threshold": LIMITS[name], "gc_max_allocs": 50} | settings
             nodes[name] = stack.enter_context(agent(folder, name, client=client, **common))
-        yield site_of(folder, monkeypatch, server, nodes)
+        yield site_of(folder, monkeypatch, server, nodes, token)
 
 
-def site_of(folder, monkeypatch, server, nodes):
+def site_of(folder, monkeypatch, server, nodes, token=""):
     """Let the commands reach these agents, and wait for the clients. `nodes` has them by name."""
     tools = folder / "bin"
     tools.mkdir()
@@ -52,17 +53,19 @@ def site_of(folder, monkeypatch, server, nodes):
     (tools / "nomad").symlink_to(binary())
     monkeypatch.setenv("PATH", f"{tools}:{Path(sys.executable).parent}", prepend=":")
     monkeypatch.setenv("NOMAD_ADDR", server.address)
+    if token:
+        monkeypatch.setenv("NOMAD_TOKEN", token)
     monkeypatch.setenv("DATA_DIR", ".")
     monkeypatch.chdir(folder)
-    site = StickySite(server, nodes)
+    site = StickySite(server, nodes, token)
     until(lambda: sum(node["Status"] == "ready" for node in site.client.nodes()) == len(nodes))
     return site
 
 
 class StickySite:
-    def __init__(self, server, nodes):
+    def __init__(self, server, nodes, token):
         self.server = server
-        self.client = snapkit.Client(server.address)
+        self.client = snapkit.Client(server.address, token=token or None)
         self.nodes = nodes
 
     def release(self, number, *, system_port=None, **jobs):

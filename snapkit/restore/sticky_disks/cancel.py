@@ -12,7 +12,10 @@ from snapkit.restore.journal import CHANGED_NOTHING, moved_with, newest_restore,
 from snapkit.restore.planning.plan import Plan
 from snapkit.restore.sticky_disks.script import StickyScript
 
-CANCEL_ADVICE = "An `exec` task can't restart while its sticky disk is saved. If you don't try again, cancel the save"
+CANCEL_ADVICE = (
+    "While its sticky disk is saved, an `exec` task can't restart, and a task's secrets may be readable with read-fs. "
+    "If you don't try again, cancel the save"
+)
 
 
 def cancel_command(journal: Path, plan: Plan | None = None) -> str:

@@ -249,6 +249,15 @@ def test_a_cancel_undoes_the_save_but_not_after_an_upload(site):
     assert (site.rows(NOW, "*"), site.path(NOW, "new").is_symlink(), site.targets) == (["new", "new"], False, {})
 
 
+def test_put_back_names_a_link_that_the_client_has_left(site):
+    site.run("save")
+    site.add(NOW, "new", "dead", 5)
+    site.listed.append(site.old)
+    assert f"alloc/new on {NOW} is still a link" in site.run("put-back")
+    site.restore()
+    assert "still a link" not in site.run("put-back")
+
+
 def test_what_the_script_of_version_0_9_0_has_saved_holds_nothing_back_and_can_be_put_back(site):
     site.path(NOW, "new").rename(site.path(NOW, "new.keep"))
     (site.folder / "sticky-disks-00000000.tsv").write_text(f"default\tdb.g[0]\t{NOW}\tnew\t{THEN}\t{OLD}\n")
