@@ -1,6 +1,7 @@
 """A real server still gives the recorded verdict on each damaged archive. This takes two minutes.
 
-Run with `SNAPKIT_VERDICTS=record` to record the verdicts of the server that NOMAD_BIN names (2.0.5: others differ).
+Run with `SNAPKIT_VERDICTS=record` to record the verdicts of the server that NOMAD_BIN names (2.0.5: older ones differ).
+The verdict on "the mark of a copy" is from 2.1.1, which agrees with 2.0.5 on all others.
 """
 
 from __future__ import annotations

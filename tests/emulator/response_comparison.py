@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator
+from functools import cache
 from typing import Any
+
+from snapkit._internal.schema.types import _load_definitions, fields
+from tests.support.agents import RECORDED_RELEASE
 
 NO_CLIENTS = ": this is a backup, and its tasks run elsewhere"  # The embedded server adds this.
 
@@ -51,3 +55,20 @@ def differences(ours: Any, theirs: Any, place: str, exceptions: Collection[str] 
             yield from differences(a, b, f"{place}[{i}]", exceptions)
     elif ours != theirs:
         yield f"{place}: {ours!r:.100} is {theirs!r:.100}"
+
+
+def differences_from_recording(answer: Any, recorded: Any, release: tuple[int, ...]) -> list[str]:
+    """Return how the answer of a release differs, apart from the fields that it has gained or lost by the schema."""
+    expected = _gained_and_lost_fields(release)
+    return [line for line in differences(answer, recorded, "", exceptions=()) if not line.endswith(expected)]
+
+
+@cache
+def _gained_and_lost_fields(release: tuple[int, ...]) -> tuple[str, ...]:
+    """Return how the lines of `differences()` end for these fields."""
+    return tuple(
+        f".{field.json}: {'too much' if field.exists_in(release) else 'missing'}"
+        for struct in _load_definitions()["structs"]
+        for field in fields(struct).values()
+        if field.exists_in(release) != field.exists_in(RECORDED_RELEASE)
+    )

@@ -9,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -26,8 +27,8 @@ from snapkit._internal.schema.codec import pack, unpack
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.emulator.server import serve
 from tests.conftest import ORACLES, path_of
-from tests.emulator.response_comparison import NO_CLIENTS, meaning
-from tests.support.agents import bootstrap, recorded_release, servers
+from tests.emulator.response_comparison import NO_CLIENTS, differences_from_recording, meaning
+from tests.support.agents import RECORDED_RELEASE, bootstrap, recorded_release, release, servers
 from tests.support.damage import FRIDAY, Record, stream, valid_archive
 from tests.support.tokens import token_of
 
@@ -373,23 +374,59 @@ def nodes() -> dict[str, str]:
 
 
 def comparable(answer: requests.Response, own_address: str) -> list[Any]:
-    """Return status, headers and body. Long bodies become a hash and the names of their items."""
+    """Return status, headers and body."""
     headers = [answer.headers.get(name, "") for name in ("X-Nomad-Index", "X-Nomad-Nexttoken", "Location")]
     kind = answer.headers.get("Content-Type", "").partition(";")[0]
     body = meaning(answer.json()) if kind == "application/json" else answer.text.removesuffix(NO_CLIENTS)
     if isinstance(body, dict) and body.get("HTTPAddr") == own_address:
         body["HTTPAddr"] = nodes()[body["ID"]]  # The embedded server never names the address of a real node.
+    return [answer.status_code, *headers, body]
+
+
+def as_recorded(answer: list[Any]) -> list[Any]:
+    """Replace a long body with its hash and the names of its items."""
+    *head, body = answer
     text = json.dumps(body, sort_keys=True)
     if len(text) <= SHORT:
-        return [answer.status_code, *headers, body]
+        return answer
     names = [name_of(item) for item in body] if isinstance(body, list) else sorted(body)
-    return [answer.status_code, *headers, hashlib.sha256(text.encode()).hexdigest()[:16], names]
+    return [*head, hashlib.sha256(text.encode()).hexdigest()[:16], names]
 
 
 def name_of(item: Any) -> str:
     """Return the beginning of the key of a list item."""
     keys = ("ID", "Name", "Path", "AccessorID", "KeyID")
     return str(next((item[key] for key in keys if key in item), ""))[:8] if isinstance(item, dict) else str(item)[:8]
+
+
+#: The requests that releases after the recorded one answer differently, with the reason.
+DIFFERENT_IN_LATER_RELEASES = {
+    "GET /v1/jobs/statuses?namespace=*&next_token=zzz by root": "a token that is no number selects the first page",
+    "GET /v1/volumes?type=host&namespace=* by nobody": "each volume needs the right to read in its own namespace",
+}
+
+
+def in_any_release(name: str, answer: list[Any]) -> list[Any]:
+    """Return an answer without the wording that has changed after the recorded release."""
+    status, index, next_token, location, body = answer
+    if "/v1/jobs/statuses" in name:
+        next_token = next_token.partition(".")[0]  # The namespace and the job's ID follow the index.
+    if isinstance(body, str) and body.startswith("context must be one of"):
+        body = sorted(re.findall(r"\w+", body))  # The contexts have another order.
+    return [status, index, next_token, location, body]
+
+
+def assert_like_the_recorded_release(found: dict[str, Any]) -> None:
+    """Compare a later release with the embedded server, because a hash can't show which fields differ.
+
+    `test_each_answer_equals_that_of_a_real_server` proves that this server gives the recorded answers.
+    """
+    later, unexpected = release(), {}
+    for name, expected in served_answers().items():
+        lines = differences_from_recording(in_any_release(name, found[name]), in_any_release(name, expected), later)
+        if lines and name not in DIFFERENT_IN_LATER_RELEASES:
+            unexpected[name] = lines
+    assert unexpected == {}
 
 
 @pytest.mark.nomad
@@ -405,6 +442,10 @@ def test_a_real_server_still_gives_the_recorded_answers(tmp_path: Path) -> None:
             assert time.monotonic() < deadline, "the archive's tokens do not work"
             time.sleep(0.2)
         found = answers(server.address)
+    if release() > RECORDED_RELEASE:
+        assert_like_the_recorded_release(found)
+        return
+    found = {name: as_recorded(answer) for name, answer in found.items()}
     if os.environ.get("SNAPKIT_VERDICTS") == "record":
         lines = ",\n".join(f"{json.dumps(name)}: {json.dumps(text)}" for name, text in found.items())
         ORACLE.write_text(f"{{\n{lines}\n}}\n", encoding="utf-8")
@@ -420,7 +461,11 @@ def test_the_recorded_requests_are_those_of_this_file() -> None:
     assert list(recorded()) == [asked.name for asked in ASKED]
 
 
-def test_each_answer_equals_that_of_a_real_server() -> None:
+def served_answers() -> dict[str, Any]:
     with serve(frozen(), now=LATER, allow_anonymous=True) as cluster:
-        ours = answers(cluster.address)
+        return answers(cluster.address)
+
+
+def test_each_answer_equals_that_of_a_real_server() -> None:
+    ours = {name: as_recorded(answer) for name, answer in served_answers().items()}
     assert {name: (ours[name], theirs) for name, theirs in recorded().items() if ours[name] != theirs} == {}

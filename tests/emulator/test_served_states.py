@@ -200,7 +200,7 @@ def test_a_single_state_has_no_others() -> None:
 
 @pytest.mark.nomad
 def test_any_moment_of_a_raft_log_can_be_asked() -> None:
-    recorded_release()
+    recorded_release(exactly=True)
     with snapkit.serve(SERVER) as cluster:
         writes = ask(cluster, "/v1/at/writes").json()
         registered = next(write["Entry"] for write in writes if "registered default/metrics-agent" in write["What"])
@@ -217,7 +217,7 @@ def test_any_moment_of_a_raft_log_can_be_asked() -> None:
 
 @pytest.mark.nomad
 def test_a_short_raft_log_begins_with_a_backup() -> None:
-    recorded_release()
+    recorded_release(exactly=True)
     monday = snapshot_path("v2.0.5-wal-short", "monday")
     with snapkit.serve([monday, data_directory("v2.0.5-wal-short")]) as cluster:
         assert ask(cluster, "/v1/at/entry-150/jobs").ok

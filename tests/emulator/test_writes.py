@@ -28,8 +28,8 @@ from snapkit.emulator.api import ApiError
 from snapkit.emulator.server import serve
 from snapkit.restore.objects.api_objects import api_objects
 from tests.conftest import DATA, ORACLES, path_of
-from tests.emulator.response_comparison import meaning
-from tests.support.agents import bootstrap, early_in_a_minute, recorded_release, servers
+from tests.emulator.response_comparison import differences_from_recording, meaning
+from tests.support.agents import RECORDED_RELEASE, bootstrap, early_in_a_minute, recorded_release, release, servers
 from tests.support.damage import FRIDAY, Record, stream, valid_archive
 from tests.support.tokens import token_of
 
@@ -388,6 +388,12 @@ def records(archive: bytes) -> dict[tuple[str, tuple[Any, ...]], Any]:
         return {(t, key): snap._stored(t, *key) for t in TABLES for key in snap.records(t)}
 
 
+#: What releases after the recorded one do differently, with the reason.
+DIFFERENT_IN_LATER_RELEASES = {
+    ".stops.records[3].is.Type: 'batch' is 'service'": "the evaluation of a stop has the type of its job",
+}
+
+
 @pytest.mark.nomad
 def test_a_real_server_still_gives_the_recorded_results(tmp_path: Path) -> None:
     recorded_release()  # skips without one
@@ -411,7 +417,8 @@ def test_a_real_server_still_gives_the_recorded_results(tmp_path: Path) -> None:
     if os.environ.get("SNAPKIT_VERDICTS") == "record":
         text = json.dumps(found, indent=1, ensure_ascii=False, sort_keys=True)
         ORACLE.write_text(f"{text}\n", encoding="utf-8")
-    assert found == json.loads(ORACLE.read_text(encoding="utf-8"))
+    known = DIFFERENT_IN_LATER_RELEASES if release() > RECORDED_RELEASE else {}
+    assert [line for line in differences_from_recording(found, recorded(), release()) if line not in known] == []
 
 
 # -- compared with the embedded server

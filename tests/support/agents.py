@@ -18,12 +18,16 @@ import pytest
 import requests
 
 from snapkit import Client
+from snapkit._internal.nomad_releases import EMULATED_RELEASE
 from snapkit.client.agents import Agent, Agents, merged
 from snapkit.client.cluster_errors import ClusterError
+from snapkit.snapshot.release import parse
 from tests.support.ports import free_port
 
 #: The releases that `make nomad` installs, the default first.
 RELEASES = ("1.11.3", "1.9.7", "1.7.7", "1.4.9")
+#: The release of the recorded answers, and of the Raft logs among the samples.
+RECORDED_RELEASE = parse(EMULATED_RELEASE)
 INSTALLED = Path(__file__).resolve().parents[2] / ".nomad"
 #: By default, a client collects ended allocations at once if the disk of this machine is over 80% full.
 NO_DISK_LIMITS = {"gc_disk_usage_threshold": 100, "gc_inode_usage_threshold": 100}
@@ -43,21 +47,24 @@ def binary() -> str:
     return os.environ.get("NOMAD_BIN") or installed(RELEASES[0])
 
 
-def release() -> tuple[int, ...]:
-    """Return the release of the binary, for example (2, 0, 5)."""
-    told = subprocess.run([binary(), "version"], capture_output=True, text=True, check=True).stdout
+def release(nomad: str | None = None) -> tuple[int, ...]:
+    """Return the release of a binary, by default that of `binary()`. An example is (2, 0, 5)."""
+    told = subprocess.run([nomad or binary(), "version"], capture_output=True, text=True, check=True).stdout
     found = re.search(r"v(\d+)\.(\d+)\.(\d+)", told)
     assert found is not None
     return tuple(map(int, found.groups()))
 
 
-def recorded_release() -> str:
-    """Return the binary if it has the release of the recorded answers, or else skip the test.
+def recorded_release(*, exactly: bool = False) -> str:
+    """Return the binary if it has the release of the recordings, or a later one. Otherwise, skip the test.
 
-    Older releases have other messages, and crash when they restore a newer archive.
+    Older releases have other messages, and crash when they restore a newer archive. A test that replays a Raft log
+    needs `exactly` the release that wrote it, and so does a run that records.
     """
-    if release()[:2] != (2, 0):
-        pytest.skip("NOMAD_BIN is not 2.0, of which the oracles are")
+    if release() < RECORDED_RELEASE:
+        pytest.skip(f"needs Nomad {EMULATED_RELEASE} or newer: set NOMAD_BIN")
+    if release() != RECORDED_RELEASE and (exactly or os.environ.get("SNAPKIT_VERDICTS") == "record"):
+        pytest.skip(f"needs exactly Nomad {EMULATED_RELEASE}: set NOMAD_BIN")
     return binary()
 
 
@@ -173,10 +180,10 @@ def wait_for_key(address: str, token: str, seconds: float = 60) -> None:
     raise AssertionError("no root key was made")
 
 
-def bootstrap(address: str) -> str:
+def bootstrap(address: str, secret: str = "") -> str:
     """Create the first management token, and return its secret once the server at this address accepts it."""
+    secret = secret or str(uuid.uuid4())
     for _ in range(50):
-        secret = str(uuid.uuid4())
         answer = requests.put(f"{address}/v1/acl/bootstrap", json={"BootstrapSecret": secret}, timeout=10)
         if answer.ok:
             # A follower gets the token after the leader has answered. It does not forward this request.
