@@ -1,8 +1,11 @@
 """List the differences between snapshots of a new Nomad release and snapkit's schema.
 
-    python -m tests.tools.schema_gaps SNAPSHOT...
+    python -m tests.tools.schema_gaps [--before SNAPSHOT] SNAPSHOT...
 
 It prints names and msgpack types, and no values. The exit status is 1 if there is a difference.
+
+Some structs, such as Allocation, omit their empty fields. Only a snapshot from before the upgrade shows that one of
+these fields was removed.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 import snapkit
@@ -18,6 +21,8 @@ from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import counted, wrapped
 from snapkit._internal.schema.codec import items_of, unpack
 from snapkit._internal.schema.types import BY_BYTE, OMIT_EMPTY, TYPES, Type, fields, record_type, releases
+from snapkit.archive import Source
+from snapkit.snapshot.release import format_release, parse
 
 #: Nomad writes strings, bytes and times with the same msgpack type.
 MSGPACK_TYPES = {bytes: "string, bytes or time", dict: "struct or map", type(None): "nil"}
@@ -26,12 +31,15 @@ MSGPACK_TYPES = {bytes: "string, bytes or time", dict: "struct or map", type(Non
 class Survey:
     """Collects the record types and fields that snapshots have."""
 
-    def __init__(self) -> None:
+    def __init__(self, files: Iterable[Source]) -> None:
         self.unknown_types: Counter[str] = Counter()  # the number of records, by the name of their type
         self.unknown_fields: dict[str, set[str]] = defaultdict(set)  # the msgpack types, by `Struct.Field`
         self.seen_fields: dict[str, set[str]] = defaultdict(set)  # by struct
+        for file in files:
+            with snapkit.open(file) as snapshot:
+                self._add(snapshot)
 
-    def add(self, snapshot: snapkit.Snapshot) -> None:
+    def _add(self, snapshot: snapkit.Snapshot) -> None:
         for byte, packed in snapshot.raw():
             kind = record_type(byte)
             if byte in BY_BYTE:
@@ -51,12 +59,13 @@ class Survey:
             elif item.type.nested:
                 self._visit(item.value, item.type)
 
-    def absent_fields(self) -> Iterator[str]:
-        """Yield the fields of the schema's newest release that no record has. Some structs omit empty fields."""
+    def absent_fields(self, before: Survey, release: tuple[int, ...]) -> Iterator[str]:
+        """Yield the fields that the schema expects in a release, and that no record has."""
         for struct, seen in self.seen_fields.items():
-            if struct not in OMIT_EMPTY:
-                current = [name for name, field in fields(struct).items() if not field.last]
-                yield from (f"{struct}.{name}" for name in current if name not in seen)
+            expected = {name for name, field in fields(struct).items() if field.exists_in(release)}
+            if struct in OMIT_EMPTY:
+                expected &= before.seen_fields.get(struct, set())
+            yield from (f"{struct}.{name}" for name in expected - seen)
 
     def unseen_structs(self) -> set[str]:
         """Return the structs that a record can contain, but of which the snapshots have no example."""
@@ -71,26 +80,26 @@ class Survey:
                 pending += [field.type for field in fields(type_.struct).values() if not field.last]
         return reachable - self.seen_fields.keys()
 
-    def differences(self) -> Iterator[str]:
+    def differences(self, before: Survey, release: tuple[int, ...]) -> Iterator[str]:
+        """Yield the differences from the schema of a release. `before` has the same cluster before its upgrade."""
         for name, count in sorted(self.unknown_types.items()):
             yield f"The schema lacks the record type {name} ({counted(count, 'record')})."
         for name, types in sorted(self.unknown_fields.items()):
             yield f"The schema lacks the field {name} ({'; '.join(sorted(types))})."
-        for name in sorted(self.absent_fields()):
-            yield f"The snapshots lack the field {name}, which Nomad {releases()[-1]} has."
+        for name in sorted(self.absent_fields(before, release)):
+            yield f"The snapshots lack the field {name}, which the schema expects in {format_release(release)}."
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("snapshots", nargs="+", metavar="SNAPSHOT")
-    survey = Survey()
-    for path in parser.parse_args(arguments).snapshots:
-        try:
-            with snapkit.open(path) as snapshot:
-                survey.add(snapshot)
-        except snapkit.SnapshotError as error:
-            parser.error(str(error))
-    differences = list(survey.differences())
+    parser.add_argument("--before", action="append", default=[], metavar="SNAPSHOT", help="one from before the upgrade")
+    options = parser.parse_args(arguments)
+    try:
+        before, survey = Survey(options.before), Survey(options.snapshots)
+    except snapkit.SnapshotError as error:
+        parser.error(str(error))
+    differences = list(survey.differences(before, parse(releases()[-1])))
     for line in differences or ["No difference was found."]:
         print(plain_line(line))
     if unseen := survey.unseen_structs():

@@ -43,4 +43,13 @@ def test_a_removed_field_is_listed_unless_nomad_omits_empty_ones(tmp_path, capsy
     index = forge.record(BY_TABLE["indexes"].byte, {"Key": "jobs"})
     evaluation = forge.record(BY_TABLE["evals"].byte, {"ID": "e"})
     lines, _ = output_for(tmp_path, capsys, index, evaluation)
-    assert lines == [f"The snapshots lack the field IndexEntry.Value, which Nomad {releases()[-1]} has."]
+    assert lines == [f"The snapshots lack the field IndexEntry.Value, which the schema expects in {releases()[-1]}."]
+
+
+def test_a_snapshot_from_before_the_upgrade_shows_the_removed_field_of_an_allocation(tmp_path, capsys):
+    known_to_be_removed = {"TaskResources": {}}
+    for name, alloc in {"before": {"ID": "a", "NodeName": "n"} | known_to_be_removed, "after": {"ID": "a"}}.items():
+        (tmp_path / name).write_bytes(b"\x80" + forge.record(BY_TABLE["allocs"].byte, alloc))
+    assert main(["--before", str(tmp_path / "before"), str(tmp_path / "after")]) == 1
+    (difference,) = capsys.readouterr().out.split("\n\n")[0].splitlines()
+    assert difference.startswith("The snapshots lack the field Allocation.NodeName,")
