@@ -3,10 +3,11 @@
 import pytest
 
 import snapkit
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_labels import change_lines
 from tests.investigate.triage.builders import env, job, snapshots
-from tests.support import samples
+from tests.support import forge, samples
 
 
 def user_changes_of(series):
@@ -71,3 +72,15 @@ def test_the_new_hash_of_an_upgraded_node_pool_is_no_alteration(before, after, i
     new = samples.archive({"node_pools": [pool | after | {"Hash": b"new"}]})
     checks = [finding.check for finding in snapkit.compare(old, new).finding_list]
     assert ("compare.altered" in checks) == is_altered
+
+
+@pytest.mark.parametrize(
+    ("before", "modify_index", "is_managed"),
+    [({}, 5, False), ({}, 6, True), ({"NodeIdentityTTL": 1}, 5, True)],
+    ids=["upgraded", "written", "edited"],
+)
+def test_a_default_that_an_upgrade_fills_in_is_no_change_by_a_user(before, modify_index, is_managed):
+    pool = {"Name": "edge", "CreateIndex": 5, "ModifyIndex": 5}
+    after = {"NodeIdentityTTL": 86_400 * 10**9, "ModifyIndex": modify_index}
+    old, new = (b"\x80" + forge.record(BY_TABLE["node_pools"].byte, pool | each) for each in (before, after))
+    assert bool(snapkit.compare(old, new).managed_objects) == is_managed
