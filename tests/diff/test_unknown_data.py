@@ -251,3 +251,15 @@ def test_a_filtered_copy_is_neither_a_purge_nor_a_restore(order):
     assert (ran.status, ran.err) == (1, "")
     assert ran.out.startswith("No changes by users")
     assert "Job default/shop is in" in ran.out
+
+
+def test_a_launch_explains_no_difference_in_its_job(tmp_path):
+    def with_other_priority(records):
+        for byte, packed in records:
+            record = unpack(packed)
+            is_tick = BY_BYTE[byte].table == "jobs" and record[b"ID"] == b"tick"
+            yield byte, pack(record | {b"Priority": 99}) if is_tick else packed
+
+    earlier = tmp_path / "earlier.snap"
+    earlier.write_bytes(damage.stream(with_other_priority)(of_2_1(6).read_bytes()))
+    assert "Job default/tick differs" in run("diff", earlier, of_2_1(7)).out

@@ -16,7 +16,7 @@ from snapkit.restore.clients.dead_allocations import collect, read_dead_allocati
 from snapkit.restore.clients.held_resources import claimed
 from snapkit.restore.clients.job_findings import crowded_jobs, job_findings
 from snapkit.restore.clients.job_watch import JobWatch
-from snapkit.restore.clients.job_watch_result import Allocation
+from snapkit.restore.clients.job_watch_result import Allocation, Workloads
 from snapkit.restore.clients.last_reports import LastReports
 from snapkit.restore.clients.operator_steps import operator_steps
 from snapkit.restore.clients.repair import Repair, Repairer
@@ -585,3 +585,10 @@ def test_a_shared_dynamic_port_replaces_only_an_allocation_that_is_known_to_run(
     assert confirming(MockCluster(), journal, print)._allocations_to_replace(workloads, ()) == [allocation] * (
         state == "running"
     )
+
+
+@pytest.mark.parametrize(("sign", "warns"), [("forgotten", True), ("ended", False)])
+def test_a_batch_job_that_an_agent_restart_would_run_again_says_so(sign, warns):
+    report = Allocation("a", ("default", "report"), "batch", "lost", node_name="w1", sign=sign)
+    (finding,) = job_findings(Workloads((report,), {report.job: "lost"}))
+    assert ("restart the agent of w1" in finding.message, "-purge report" in finding.advice) == (warns, True)
