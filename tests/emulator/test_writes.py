@@ -23,11 +23,10 @@ import requests
 
 import snapkit
 from snapkit._internal.schema.codec import decompress_payload, pack, unpack
-from snapkit._internal.schema.types import BY_TABLE, releases
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit.emulator.api import ApiError
 from snapkit.emulator.server import serve
 from snapkit.restore.objects.api_objects import api_objects
-from snapkit.snapshot.release import parse
 from tests.conftest import DATA, ORACLES, path_of
 from tests.emulator.response_comparison import differences_from_recording, meaning
 from tests.support.agents import RECORDED_RELEASE, bootstrap, early_in_a_minute, recorded_release, release, servers
@@ -480,9 +479,8 @@ def test_each_chapter_changes_the_same_records_as_on_a_real_server(ours: dict[st
         for record in recorded()[chapter]["records"]
         if not (record["table"] == "evals" and record["is"].get("StatusDescription", "").endswith(" deleted"))
     ]
-    in_order = partial(sorted, key=lambda record: (record["table"], record["key"], json.dumps(record, sort_keys=True)))
-    # The embedded server writes all fields of the newest release.
-    assert differences_from_recording(in_order(records), in_order(expected), parse(releases()[-1])) == []
+    in_order = partial(sorted, key=partial(json.dumps, sort_keys=True))
+    assert in_order(records) == in_order(expected)
 
 
 def test_evaluations_are_complete_at_once_with_a_reason(ours: dict[str, Any]) -> None:

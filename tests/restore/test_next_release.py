@@ -73,7 +73,8 @@ def test_unknown_jobs_keep_a_restore_open_until_the_operator_accepts_them(serve,
     monkeypatch.setattr(liveness._NomadClient, "observe", inconclusive)
     ran = restore(CONFIRM)
     assert (ran.status, "--accept check.job-unknown" in ran.out) == (1, True), ran
-    assert run(*RESUME).status == 1
+    again = run(*RESUME)
+    assert (again.status, len(json.loads(again.out)["NextSteps"])) == (1, 1)
     assert run(*RESUME, "--accept", "check.job-unknown").status == 0
 
 

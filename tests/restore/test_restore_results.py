@@ -206,7 +206,7 @@ def test_a_refused_restore_is_not_called_unchanged_without_a_check(runs: Runs) -
 
 def test_what_ran_right_before_the_restore_still_runs(runs: Runs, monkeypatch: pytest.MonkeyPatch) -> None:
     """A client that shows no signal still reports each task that ends."""
-    monkeypatch.setattr(liveness._NomadClient, "_from_sockets", lambda *_: "unknown")
+    monkeypatch.setattr(liveness._NomadClient, "_from_socket", lambda *_: "unknown")
     monkeypatch.setattr(liveness._NomadClient, "_host_time", lambda _: 0)
     monkeypatch.setattr(liveness, "PAUSE", 0)
     same = plan(runs.client, FRIDAY)

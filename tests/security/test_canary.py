@@ -145,6 +145,7 @@ SHOWN_ENDINGS = """
     Name Namespace Label Alias Class Cluster Datacenter Region Partition Peer Pool Group Task Service Node Host Device
     Driver Provider Vendor Interface Network Volume User Role Policies Quota Issuer Audience Tag Sibling Subsystem
     Parent Scope Segments Resource ID Accessor Allocation Deployment Eval Canaries Cert Pem Key KeyIDHeader Status State
+    Statuses
     Type Kind Mode Eligibility Version Paused Reconcile Operand Method Protocol Algorithm Algs Suites Function Signal
     Family Format Hook Update Failure Check Required Optional By Op Value String Unit Perms Delim Locality Payload
     Options Remove Distances Description Message Error Reason Notes Details Exhausted Reached Address Addresses Addr IP
