@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -82,8 +83,9 @@ def restore(monkeypatch):
         monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
         snapkit.Client(cluster.address, token=cluster.token).put("/v1/namespace/newer", {"Name": "newer"})
 
-        def restore(accept=()):
-            run = snapkit.RestoreCluster(address=cluster.address, backup="backup.snap", confirm=HERE[:8], timeout=0)
+        def restore(accept=(), **options):
+            options |= {"backup": "backup.snap", "confirm": HERE[:8], "timeout": 0}
+            run = snapkit.RestoreCluster(address=cluster.address, **options)
             run.connect(), run.choose_backup(), run.plan(accept), run.restore(), run.restart_jobs()
             return run
 
@@ -108,6 +110,14 @@ def test_a_restore_fails_for_missing_data_but_not_for_a_reminder(restore, check,
     assert passes(run) == is_passed
     if is_passed:
         assert any("Look at db." in task for task in run.finish().todo)
+
+
+def test_a_second_run_that_accepts_unknown_jobs_finishes_the_restore(restore, monkeypatch):
+    unknown = replace(CHECKS["check.job-unknown"].finding("job db", "Look at db."), job=("default", "db"))
+    monkeypatch.setattr(procedure, "job_findings", lambda *_, **__: [unknown])
+    with pytest.raises(StepFailedError, match="not confirmed as running: default/db"):
+        restore(work="work")
+    assert passes(restore("check.job-unknown", work="work"))
 
 
 @pytest.mark.parametrize("has_new_servers", [False, True])
