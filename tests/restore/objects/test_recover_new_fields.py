@@ -12,7 +12,7 @@ from snapkit._internal.model.responses import JobPlan
 from snapkit.client.cluster_errors import ServerError
 from snapkit.restore import recover as module
 from snapkit.restore.objects.api_objects import api_objects
-from snapkit.restore.objects.live_differences import differences
+from snapkit.restore.objects.live_differences import described_differences, differences
 from snapkit.restore.recover import RecoverError, changed_objects, recover
 from snapkit.snapshot.edit import edited
 from tests.conftest import path_of
@@ -96,9 +96,12 @@ def test_an_unknown_field_counts_if_somebody_may_have_set_it(table, saved, live,
     assert found == [if_untouched, if_rewritten]
 
 
-def test_a_variable_with_an_unknown_field_is_recovered_with_a_note():
+@pytest.fixture
+def variable():
+    """Return a variable whose record has an unknown field with a secret."""
+
     def add_field(variable):
-        variable[b"Later"] = 1
+        variable[b"Later"] = b"saved secret"
         return True
 
     out = io.BytesIO()
@@ -106,9 +109,24 @@ def test_a_variable_with_an_unknown_field_is_recovered_with_a_note():
         state = b"".join(edited(snap, {"variables": add_field}))
         archive.write_to(out, snap.archive.meta, [state], len(state))
     with snapkit.open(out.getvalue()) as snap:
-        [variable] = api_objects(snap, "variables/payments/psp/credentials")
-    assert variable.body["Items"]
-    assert "without Later" in variable.notes[0]
+        return api_objects(snap, "variables/payments/psp/credentials")[0]
+
+
+@pytest.mark.essential
+def test_the_unknown_field_of_a_variable_is_sent(variable):
+    assert (sorted(variable.body), variable.body["Later"]) == (["Items", "Later", "Namespace", "Path"], "saved secret")
+
+
+@pytest.mark.parametrize(
+    ("is_rewritten", "value", "expected"),
+    [(True, "saved secret", []), (True, "live secret", ["Later"]), (False, "live secret", []), (False, "", ["Later"])],
+)
+def test_the_unknown_field_of_a_variable_is_compared_and_masked(variable, is_rewritten, value, expected):
+    live = variable.body | variable.marks | {"Later": value, "ModifyTime": 1, "Lock": {"ID": "held"}}
+    live["ModifyIndex"] += is_rewritten
+    found = list(differences(variable, live, lambda _: "masked"))
+    assert [path for path, *_ in found] == expected
+    assert "secret" not in repr(found) + repr(described_differences(variable, live, lambda _: "masked"))
 
 
 @pytest.fixture
