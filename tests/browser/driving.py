@@ -30,6 +30,10 @@ PANEL = ".jp-NotebookPanel:not(.lm-mod-hidden)"
 VIEWER = ".snapkit-Viewer:visible"
 SCREEN = {"width": 1280, "height": 900}
 WAIT = 180_000  # milliseconds. Other stages of CI run at the same time
+HARMLESS_ERRORS = (
+    "Disposed",  # `OPEN` closes files whose kernels are still asked for something.
+    "[anywidget] Failed to initialize model.",  # A widget needed more than 2 s to start. It works all the same.
+)
 
 
 #: Closes all files with their kernels, and opens another file or a folder.
@@ -89,7 +93,7 @@ class Lab:
             self.errors.append(f"{message.text} {url}")
 
     def _note_error(self, error: Any) -> None:
-        if str(error) != "Disposed":  # `OPEN` closes files whose kernels are still asked for something
+        if str(error) not in HARMLESS_ERRORS:
             self.errors.append(str(error))
 
     def _load(self, browser: Any) -> Any:

@@ -91,7 +91,6 @@ def test_a_widget_that_starts_late_shows_its_rows(lab: Lab, browser) -> None:
         tables.get_by_role("row").filter(has_text="nodes").first.click()
         expect(page.locator(".snapkit-rows").get_by_role("status")).to_contain_text("rows")
         page.evaluate("AbortSignal.timeout = window.patient")
-        lab.errors.clear()  # anywidget logs each message that it drops
 
 
 def show_it_all(page, cells) -> None:
