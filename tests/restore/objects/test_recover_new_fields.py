@@ -129,6 +129,15 @@ def test_the_unknown_field_of_a_variable_is_compared_and_masked(variable, is_rew
     assert "secret" not in repr(found) + repr(described_differences(variable, live, lambda _: "masked"))
 
 
+@pytest.mark.parametrize(("saved", "value"), [(0, 5), (True, False), (None, {})])
+def test_the_unknown_field_of_a_variable_is_shown_like_that_of_a_pool(variable, saved, value):
+    variable = replace(variable, body=variable.body | {"Later": saved})
+    live = variable.body | {"Later": value, "Items": variable.body["Items"] | {"new": "1"}}
+    of_pool = described_differences(*saved_and_live("node_pools", saved, value, True), None)
+    assert len(of_pool) == 1
+    assert described_differences(variable, live, None) == ['Items["new"]: 1 → none', *of_pool]
+
+
 @pytest.fixture
 def newer(monkeypatch):
     """Return a client for a cluster whose objects have the unknown field `Later`. Its job plans have `diff`."""
