@@ -51,6 +51,7 @@ class Network(msgspec.Struct, gc=False):
 class DeviceRequest(msgspec.Struct, gc=False):
     Name: str = ""  # such as `gpu` or `nvidia/gpu`
     Count: int = 1
+    Constraints: list[ConstraintSpec] | None = None
 
 
 class TaskResources(msgspec.Struct, gc=False):

@@ -31,7 +31,7 @@ def rollout_health(cluster: ClusterState, job: Job, allocs: Sequence[Alloc], slo
     | situation | example reason |
     | --- | --- |
     | the new version fails, and the old one still runs | `version 3 failed: exit code 1; version 2 still runs` |
-    | it missed its progress deadline | `version 3 stuck since 22:03 UTC: 1 of 3 healthy` |
+    | it missed its progress deadline, or lacks an evaluation | `version 3 stuck since 22:03 UTC: 1 of 3 healthy` |
     | it is in progress | `version 3 is deploying: 1 of 3 replaced` |
     | it ended, and all allocations run, but some were never healthy | `2 of 3 became healthy; the deployment failed` |
 
@@ -53,6 +53,8 @@ def rollout_health(cluster: ClusterState, job: Job, allocs: Sequence[Alloc], slo
         health = _failed_beside_old(cluster, job, deployment, allocs, old[0])
     if health is None:
         health = _never_healthy(deployment, new, all_work=all_work)
+    if health is None and old:
+        health = _stalled_health(cluster, deployment, new)
     if health is None and deployment.is_active:
         progress = _next_step(deployment, new, has_old=bool(old))
         health = _active_health(cluster, job, deployment, progress, all_work=all_work)
@@ -100,6 +102,18 @@ def _never_healthy(deployment: Deployment, new: Sequence[Alloc], *, all_work: bo
     return JobHealth("degraded", why, faults=(fault,), missing=len(unhealthy) / len(new), sentences=sentences)
 
 
+def _stalled_health(cluster: ClusterState, deployment: Deployment, new: Sequence[Alloc]) -> JobHealth | None:
+    """Return the health of a job whose deployment could go on, but has no evaluation for that. None for other jobs."""
+    if deployment.Status != "running" or _unpromoted_groups(deployment) or cluster.has_pending_eval(deployment.job_key):
+        return None
+    last_change = max((alloc.ModifyTime for alloc in new), default=cluster.now)
+    if last_change > cluster.now - GRACE or not all(alloc.was_healthy for alloc in new):
+        return None
+    why = reason(_describe_stall(cluster, deployment, last_change), "no evaluation is pending")
+    fault = Fault(Kind.OTHER, why, deployment=deployment.ID, lacks_evaluation=True)
+    return JobHealth("degraded", why, faults=(fault,))
+
+
 def _active_health(
     cluster: ClusterState, job: Job, deployment: Deployment, progress: str, *, all_work: bool
 ) -> JobHealth:
@@ -126,7 +140,7 @@ def outdated_version(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -
     An update in place gives an allocation the new version, too. The garbage collector deletes a failed deployment.
     """
     deployment = current_deployment(cluster, job)
-    if job.is_batch or (deployment is not None and deployment.Status == "successful"):
+    if deployment is not None and deployment.Status == "successful":
         return None
     live = [alloc for alloc in allocs if alloc.is_live]
     old = [alloc for alloc in live if (job.CreateIndex, 0) <= alloc.version < job.version]
@@ -140,7 +154,7 @@ def outdated_version(cluster: ClusterState, job: Job, allocs: Sequence[Alloc]) -
         why, fault = found
         return _beside_old(job, old_version, why, fault)._replace(proof=proof)
     replaced = f"{len(live) - len(old):,} of {len(live):,} replaced"
-    if any(each.Status == "pending" for each in cluster.evals_of.get(job.key, ())):
+    if cluster.due_evals(job.key):
         return JobHealth("deploying", f"version {job.Version} is deploying: {replaced}", proof, works=None)
     why = f"version {job.Version} is not running" if len(old) == len(live) else f"version {job.Version}: {replaced}"
     detail = f"Version {old_version} runs instead of version {job.Version}, and no deployment is in progress."
@@ -231,8 +245,11 @@ def _describe_missed_deadline(cluster: ClusterState, deployment: Deployment) -> 
     is_waiting = deployment.Status == "paused" or any(group.DesiredCanaries and not group.Promoted for group in groups)
     if is_waiting or not deadlines or min(deadlines) > cluster.now - GRACE:
         return ""
-    since = clock_time(min(deadlines), cluster.now)
-    return f"version {deployment.JobVersion} stuck since {since}: {deployment.progress}"
+    return _describe_stall(cluster, deployment, min(deadlines))
+
+
+def _describe_stall(cluster: ClusterState, deployment: Deployment, since: int) -> str:
+    return f"version {deployment.JobVersion} stuck since {clock_time(since, cluster.now)}: {deployment.progress}"
 
 
 def _next_step(deployment: Deployment, new: Sequence[Alloc], has_old: bool) -> str:

@@ -15,7 +15,7 @@ from snapkit._internal.model.jobs import JobKey
 from snapkit._internal.model.nodes import DrainMetadata, DrainStrategy, Node
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
-from snapkit.analysis.health.reason_text import clock_time
+from snapkit.analysis.health.reason_text import clock_time, reason
 
 #: The DesiredDescription of an allocation after a drain, but also after `nomad alloc stop`.
 _MIGRATED = ("alloc is being migrated", "alloc not needed as node is tainted")
@@ -58,7 +58,17 @@ def describe_drain(cluster: ClusterState, node: Node) -> str:
         return f"{text}; a replacement of {jobs} fits on no node" if jobs else text
     if jobs:
         return f"the drain has no deadline, and can't finish: a replacement of {jobs} fits on no node"
-    return "the drain has no deadline"
+    return reason("the drain has no deadline", _describe_remainder(cluster, node))
+
+
+def _describe_remainder(cluster: ClusterState, node: Node) -> str:
+    """Name the jobs that are left on a draining node. Nomad stops system jobs last, so it waits for the others."""
+    left = cluster.resources.holders(node)
+    awaited = [alloc for alloc in left if alloc.job.Type != "system"]
+    names = listed([key_text(job) for job in sorted({alloc.job_key for alloc in awaited or left})], 3)
+    if awaited:
+        return f"it waits for {names}"
+    return f"only system jobs are left: {names}" if left else "no allocation is left"
 
 
 def blocking_jobs(cluster: ClusterState, node: Node) -> list[JobKey]:

@@ -70,22 +70,40 @@ def restarts(task: TaskRun) -> int:
 
 def last_failure(task: TaskRun) -> Fault | None:
     """Return why a task last exited, was killed or failed to start. None if it did not."""
-    found = None
+    ends = _ends_of_attempts(task)
+    return _timed_fault(*ends[-1]) if ends else None
+
+
+def recorded_failures(task: TaskRun) -> list[Fault]:
+    """Return the failures of a task that its events still explain, the newest first."""
+    events = task.Events or []
+    ends = _ends_of_attempts(task)
+    if len(ends) > 1 and len(events) >= MAX_EVENTS and ends[0][0] is events[0]:
+        del ends[0]  # The event before it may have said that Nomad ended the task.
+    return [_timed_fault(*end) for end in reversed(ends)]
+
+
+def _ends_of_attempts(task: TaskRun) -> list[tuple[TaskEvent, bool]]:
+    """Return the event that ended each attempt to run a task, and whether a process had started."""
+    ends = {}
+    attempt = 0
     has_started = False
     is_ending = False  # whether Nomad has decided to end the process
     for event in unplanned_events(task):
         is_fatal = event.Type == "Killing" and (event.Details or {}).get("fails_task") == "true"
         if event.Type in ("Started", "Restarting"):
             has_started, is_ending = event.Type == "Started", False
+            attempt += 1
         elif is_fatal or is_check_restart(event):
-            found, is_ending = (event, has_started), True
+            ends[attempt], is_ending = (event, has_started), True
         elif event.Type in _KILLS:
             is_ending = True
         elif not is_ending and (event.Type == "Terminated" or "fail" in event.Type.lower()):
-            found = event, has_started
-    if found is None:
-        return None
-    event, has_started = found
+            ends[attempt] = event, has_started
+    return list(ends.values())
+
+
+def _timed_fault(event: TaskEvent, has_started: bool) -> Fault:
     fault = _fault_of(event)
     return fault._replace(time=event.Time, started=fault.started or has_started)
 

@@ -7,15 +7,23 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import chain, takewhile
 from typing import NamedTuple
 
 from snapkit._internal.model.allocations import Alloc, TaskEvent, TaskRun
 from snapkit._internal.time_units import MINUTE, SECOND
-from snapkit.analysis.health.exit_reasons import last_failure, quoted, restarts, root_cause, unplanned_events
+from snapkit.analysis.health.exit_reasons import (
+    last_failure,
+    quoted,
+    recorded_failures,
+    restarts,
+    root_cause,
+    unplanned_events,
+)
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.reason_text import clock_time, reason
 
-SLOW = 5 * MINUTE  # the time that a task's setup step may take
+SLOW = 5 * MINUTE  # the time that a step of a start may take: the evaluation, or a part of a task's setup
 LOOP = 3  # restarts after which a task is in a crash loop. Fewer can have a transient cause
 LONG_RUN = 10 * MINUTE  # A crash after such a run is no sign that the next run will crash
 REPORT_DELAY = 5 * SECOND
@@ -85,6 +93,35 @@ def failure_count(alloc: Alloc) -> int:
     """Return how often the task of a failed allocation failed."""
     counts = [restarts(task) for task in alloc.tasks.values() if task.Failed]
     return 1 + max(counts, default=0)
+
+
+class Repetition(NamedTuple):
+    """How often a task failed in a row. Nomad counts all restarts, but keeps the reasons of only the last few."""
+
+    total: int
+    alike: int  # how many of the last failures are known to have the same reason
+    other_reason: str  # of the failure before those, or "" if it is unknown
+
+
+def repetition(failed: Sequence[Alloc]) -> Repetition:
+    """Count the failures of some allocations, the newest first, as far as they all ended in the same way."""
+    newest = failure(failed[0].tasks)
+    allocs = list(takewhile(lambda alloc: failure(alloc.tasks) == newest, failed))
+    total = sum(map(failure_count, allocs))
+    alike = 0
+    for reason_of_failure in chain.from_iterable(map(_failure_reasons, allocs)):
+        if reason_of_failure != newest:
+            return Repetition(total, alike, reason_of_failure or "")
+        alike += 1
+    return Repetition(total, alike, "")
+
+
+def _failure_reasons(alloc: Alloc) -> list[str | None]:
+    """Return the reasons for the failures of an allocation, the newest first. A final None stands for unknown ones."""
+    tasks, count = alloc.tasks, failure_count(alloc)
+    first = _first_failure(tasks)
+    known = [""] if first is None else [fault.summary for fault in recorded_failures(tasks[first.task])]
+    return [*known, None][:count]
 
 
 def located(fault: Fault, alloc: Alloc) -> Fault:
