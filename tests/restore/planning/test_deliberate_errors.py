@@ -96,6 +96,13 @@ def test_a_script_has_to_accept_the_error_and_can_roll_back(small, check):
     assert small.policies == {"live"}
 
 
+def test_a_refused_restore_does_not_ask_for_its_confirmation(small):
+    cause(small, OTHER_CLUSTER)
+    refused = restore(small.backup, "--confirm", CONFIRM)
+    screen = refused.out + refused.err
+    assert (refused.status, SHOWN[OTHER_CLUSTER] in screen, "To confirm" in screen) == (2, True, False)
+
+
 @pytest.mark.parametrize("check", DELIBERATE)
 def test_python_has_to_accept_the_error(small, check):
     cause(small, check)
