@@ -48,15 +48,23 @@ def live(file: Path) -> Iterator[snapkit.Client]:
         yield snapkit.Client(cluster.address, token=cluster.token)
 
 
-def night(folder: Path, number: int, jobs: dict[str, int], server: str = "a", cluster: str = "1") -> Path:
-    """Write a backup with some jobs, each with its priority."""
+def night(
+    folder: Path,
+    number: int,
+    jobs: dict[str, int],
+    server: str = "a",
+    cluster: str = "1",
+    hours: int = 24,
+    **fields: int,
+) -> Path:
+    """Write a backup with some jobs, each with its priority. Backups are `hours` apart. `fields` go into meta.json."""
     records = [{"Namespace": "shop", "ID": name, "Type": "service", "Priority": jobs[name]} for name in jobs]
     state = forge.state(
         samples.records("jobs", *records), samples.records("cluster_metadata", {"ClusterID": cluster * 8})
     )
     configuration = {"Servers": [{"Suffrage": 0, "ID": server, "Address": "127.0.0.1:4647"}]}
-    snapshot_id = f"2-{100 + number}-{1_800_000_000_000 + number * 86_400_000}"
-    meta = forge.meta_json(len(state), ID=snapshot_id, Index=100 + number, Configuration=configuration)
+    snapshot_id = f"2-{100 + number}-{1_800_000_000_000 + number * hours * 3_600_000}"
+    meta = forge.meta_json(len(state), ID=snapshot_id, Index=100 + number, Configuration=configuration, **fields)
     path = folder / f"{number}.snap"
     path.write_bytes(forge.archive(state, meta))
     return path

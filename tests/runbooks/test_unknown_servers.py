@@ -38,6 +38,25 @@ def test_the_first_backup_of_unknown_servers_is_questioned(tmp_path, servers, li
     assert bool(doubt_about_servers(backups[0], backups, lambda: frozenset(live_servers))) == warns
 
 
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("hours", "meta", "asks"),
+    [
+        (1, {}, True),
+        (24, {}, False),  # The old servers have missed a night.
+        (1, {"ConfigurationIndex": 101, "Term": 3}, False),  # They were replaced one at a time.
+        (1, {"ConfigurationIndex": 101, "Term": 2}, True),  # A clone has got another server.
+        (1, {"ConfigurationIndex": 1, "Term": 3}, True),  # A clone has been restarted.
+    ],
+)
+def test_the_second_backup_of_other_servers_is_questioned_while_the_first_may_run(tmp_path, hours, meta, asks):
+    night(tmp_path, 0, {"web": 50}, "a", Term=2)
+    for number in (1, 2):
+        night(tmp_path, number, {"web": 50}, "b", hours=hours, **meta)
+    ran = cli.run("recover", tmp_path, "jobs/shop/web", "--to", tmp_path / "files")
+    assert (ran.status, "or from a clone" in ran.err) == (2 if asks else 0, asks), ran
+
+
 def test_a_later_backup_is_questioned_while_its_index_is_lower(tmp_path):
     pool = unpacked("shared-folder", tmp_path)
     backups = backups_to_try(str(pool / "*1[789]*.snap"), None)
