@@ -3,6 +3,7 @@
 import json
 import shutil
 from contextlib import ExitStack, contextmanager
+from functools import partial
 from types import SimpleNamespace
 from unittest import mock
 
@@ -53,11 +54,64 @@ def test_only_a_cluster_that_ran_beside_the_backup_is_another_one(server, keys, 
             times = {own[1].get(key, key): backup.meta.created.value + after * 10**9 for key, after in keys.items()}
             return SimpleNamespace(value=[{"KeyID": key, "CreateTime": time} for key, time in times.items()])
 
-        with mock.patch("snapkit.restore.objects.other_cluster_note.is_served_snapshot", return_value=False):
+        with (
+            mock.patch("snapkit.restore.objects.other_cluster_note.is_served_snapshot", return_value=False),
+            mock.patch("snapkit.restore.objects.other_cluster_note._is_standby", return_value=False),
+        ):
             origin = origin_of(SimpleNamespace(get=get, address="http://live"), backup)
     notes = {"note": OTHER_SERVERS, "unknown": UNKNOWN}
     assert (WARNING in origin.warning, origin.note) == (expected == "warning", notes.get(expected, ""))
     assert bool(origin.warning) == (expected == "warning")
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("job", "variable", "seconds", "replaces", "is_refused"),
+    [
+        ("", "", 0, True, False),
+        ("saved", "saved", 1, False, False),  # The recovery is continued.
+        ("saved", "saved", 1, True, True),
+        ("saved", "", -1, False, True),
+        ("", "saved", -1, False, True),
+        ("its own", "", 1, False, True),
+        ("", "its own", 1, False, True),
+    ],
+)
+def test_a_standby_that_is_older_than_the_backup_takes_it(job, variable, seconds, replaces, is_refused):
+    """Its job and its variable were written `seconds` after the backup."""
+    with snapkit.open(path_of("v2.0.5/friday")) as backup:
+        time = backup.meta.created.value + seconds * 10**9
+
+        def stubs(table, name, name_field, time_field):
+            namespace, saved = next(iter(backup.records(table)))
+            stub = {"Namespace": namespace, name_field: saved if name == "saved" else name, time_field: time}
+            return [stub] if name else []
+
+        responses = {
+            "/v1/operator/raft/configuration": {"Servers": [{"ID": "standby"}]},
+            "/v1/operator/keyring/keys": [{"KeyID": "older", "CreateTime": 1}],
+            "/v1/jobs": stubs("jobs", job, "ID", "SubmitTime"),
+            "/v1/vars": stubs("variables", variable, "Path", "CreateTime"),
+        }
+        client = SimpleNamespace(get=lambda path, **_: SimpleNamespace(value=responses[path]), address="http://live")
+        with mock.patch("snapkit.restore.objects.other_cluster_note.is_served_snapshot", return_value=False):
+            origin = origin_of(client, backup, replaces)
+    assert (WARNING in origin.warning, origin.note) == (is_refused, "" if is_refused else OTHER_SERVERS)
+
+
+@pytest.mark.nomad
+def test_an_empty_standby_takes_a_recovery_in_parts(tmp_path, monkeypatch):
+    (tmp_path / "standby").mkdir()
+    with servers(tmp_path / "standby", 1, acls=False) as (standby,):
+        wait_for_key(standby.address, "")
+        with cluster(tmp_path / "prod", "1.11.3") as (prod, _, _):
+            prod.put("/v1/var/other", {"Items": {"value": "prod"}})
+            prod.save(tmp_path / "prod.snap")
+        monkeypatch.setenv("NOMAD_ADDR", standby.address)
+        recover = partial(run, "recover", tmp_path / "prod.snap", "--confirm", standby.address)
+        assert [recover(name).status for name in (DB, "variables/default/other")] == [0, 0]
+        put(Client(standby.address), "standby")
+        assert WARNING in recover(DB, "--overwrite").err
 
 
 @pytest.mark.essential

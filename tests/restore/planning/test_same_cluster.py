@@ -65,7 +65,7 @@ def test_all_front_ends_accept_the_same_confirmations(runs, monkeypatch, tmp_pat
 
 
 @pytest.mark.slow
-def test_the_plan_warns_about_a_backup_of_a_clone_and_allows_it(runs):
+def test_a_served_snapshot_takes_a_backup_of_other_servers_with_a_warning(runs):
     servers = {"Servers": [{"Suffrage": 0, "ID": "standby", "Address": "10.0.0.9:4647"}]}
     planned = plan(runs.client, build_archive(damage.meta(Configuration=servers), base=THURSDAY))
     assert (len(found(planned.report, "preflight.other-cluster")), planned.errors()) == (1, [])
