@@ -9,7 +9,7 @@ import shlex
 import shutil
 import subprocess
 import sys
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -126,6 +126,16 @@ class StickySite:
         stub = self.current(job)
         return rows_in(self.nodes[stub["NodeName"]].data / "alloc" / stub["ID"]) if stub else ""
 
+    def processes(self, job):
+        """Count the processes of a job's tasks on this site."""
+        marks = [f"NOMAD_JOB_ID={job}\0".encode(), f"NOMAD_ALLOC_DIR={self.server.config.parent}/".encode()]
+        count = 0
+        for process in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):
+                is_writer = (process / "comm").read_text() == "sleep\n"
+                count += is_writer and all(mark in (process / "environ").read_bytes() for mark in marks)
+        return count
+
     def wait_for_rows(self, **expected):
         until(lambda: {job: self.rows(job) for job in expected} == expected)
 
@@ -147,8 +157,8 @@ class StickySite:
         with snapkit.open("night.snap") as backup:
             return backup.meta.cluster_id[:8]
 
-    def plan_and_save(self):
-        plan = run("restore", "night.snap", "--plan", "-o", "plan.json").out
+    def plan_and_save(self, backup="night.snap"):
+        plan = run("restore", backup, "--plan", "-o", "plan.json").out
         script("save", plan)
         return plan
 

@@ -195,7 +195,7 @@ class _Prediction:
         for holder in holders:
             disk = _sticky_disk(holder, self._now)
             if heir := heirs.get(holder.ID):
-                to_node = "" if heir.NodeID == holder.NodeID else _node_name(heir, self._restored)
+                to_node = "" if heir.NodeID == holder.NodeID else node_name(heir, self._restored)
                 is_late = _may_rebuild_directory(heir, self._now)
                 ended = self._now.allocs_by_id.get(heir.ID)
                 started_empty = ended is not None and _has_left_data_behind(ended, self._now)
@@ -250,7 +250,7 @@ def _summarize_allocs(allocs: Sequence[Alloc], cluster: ClusterState) -> Allocat
 
 
 def _sticky_disk(alloc: Alloc, cluster: ClusterState) -> StickyDisk:
-    return StickyDisk(alloc.TaskGroup, alloc.ID, _node_name(alloc, cluster), name=alloc.Name)
+    return StickyDisk(alloc.TaskGroup, alloc.ID, node_name(alloc, cluster), name=alloc.Name)
 
 
 def deleted_data(replaced: Snapshot, restored: Snapshot, saved: Collection[str] = ()) -> Iterator[Finding]:
@@ -268,13 +268,13 @@ def job_place(job: JobKey, group: str = "") -> str:
     return f"job {key_text(job)}, group {group}" if group else f"job {key_text(job)}"
 
 
-def _node_name(alloc: Alloc, cluster: ClusterState) -> str:
+def node_name(alloc: Alloc, cluster: ClusterState) -> str:
     node = cluster.nodes.get(alloc.NodeID)
     return node.Name if node is not None else alloc.NodeID
 
 
 def _node_names(allocs: Iterable[Alloc], cluster: ClusterState) -> tuple[str, ...]:
-    return tuple(sorted({_node_name(alloc, cluster) for alloc in allocs}))
+    return tuple(sorted({node_name(alloc, cluster) for alloc in allocs}))
 
 
 def _by_group(allocs: Iterable[Alloc]) -> Mapping[str, list[Alloc]]:
@@ -358,7 +358,7 @@ def removed_disks(replaced: Snapshot, restored: Snapshot) -> list[RemovedDisk]:
     disks = []
     for holder, heir in _successors_by_holder(_removed_holders(before, after), before, after).items():
         is_late = _may_rebuild_directory(heir, before)
-        disks.append(RemovedDisk(heir.job_key, holder, heir.ID, _node_name(heir, after), is_late))
+        disks.append(RemovedDisk(heir.job_key, holder, heir.ID, node_name(heir, after), is_late))
     return sorted(disks)
 
 

@@ -3,6 +3,9 @@
 import math
 import time
 from dataclasses import replace
+from datetime import timedelta
+from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -23,6 +26,7 @@ from snapkit.restore.sticky_disks.script import StickyScript
 from snapkit.restore.sticky_disks.tracking import DATA_FIRST, check_disks, retire_lists
 from snapkit.restore.sticky_disks.undo_disks import inherited_record, undo_effects
 from snapkit.restore.upload.after.removed_allocations import RemovedAllocations, wait_for_sticky_tasks
+from snapkit.restore.upload.before import left_over_disks
 from tests.restore.node_states import DB, alloc, state
 from tests.restore.recovery import FOLLOWS
 
@@ -537,19 +541,50 @@ def test_the_repair_of_another_replica_never_stops_the_completed_one(completes, 
 
 
 @pytest.mark.essential
-@pytest.mark.parametrize(("is_saved", "stop_time", "waited"), [(True, 40, 40), (True, 900, 120), (False, 40, 0)])
-def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(is_saved, stop_time, waited, recovery):
-    recovery.lose("db", sticky=True)
-    recovery.upload()
-    if is_saved:
-        recovery.session.record_disks(DiskRecord((SavedDisk("default", "db.g[0]", "n0", TARGET),)))
+@pytest.mark.parametrize(
+    ("is_saved", "kill_timeout", "stop_time", "waited"),
+    [(True, 5, 40, 40), (True, 5, 900, 120), (True, 290, 290, 290), (True, 290, 900, 326), (False, 5, 40, 0)],
+)
+def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(
+    is_saved, kill_timeout, stop_time, waited, recovery
+):
+    recovery.lose("db", sticky=True, group={"Tasks": [{"Name": "t", "KillTimeout": kill_timeout * 10**9}]})
+    disks = [SavedDisk("default", "db.g[0]", "n0", TARGET)] if is_saved else []
     recovery.journal.write("probe", "done", obeying=["n0"])
     recovery.is_rollback = True
     recovery.upload()
     recovery.cluster.allocs.clear()  # The restore has removed it.
     recovery.cluster.stopping_until["n0"] = stop_time
-    wait_for_sticky_tasks(recovery.session)
+    wait_for_sticky_tasks(recovery.session, disks, recovery.journal.entries)
     assert time.monotonic() == pytest.approx(waited, abs=2)
+
+
+@pytest.mark.essential
+@pytest.mark.parametrize(
+    ("case", "waited"), [("its own", 200), ("a later disk", 0), ("runs again", 0), ("older", 0), ("superseded", 0)]
+)
+def test_a_second_restore_gets_the_disk_that_the_first_gave_to_no_allocation(recovery, monkeypatch, case, waited):
+    recovery.lose("db", sticky=True, group={"Tasks": [{"Name": "t", "KillTimeout": 200 * 10**9}]})
+    recovery.journal.write("probe", "done", obeying=["n0"])
+    recovery.has_new_servers = False
+    recovery.upload()
+    session = recovery.session
+    if case != "runs again":
+        recovery.cluster.allocs.clear()
+    recovery.cluster.stopping_until["n0"] = 200
+    disk = SavedDisk("default", "db.g[0]", "n0", "later" if case == "a later disk" else TARGET)
+    uploaded = session.sent.meta.taken + timedelta(hours=-1 if case == "older" else 1)
+    restores = [SimpleNamespace(journal=Path("first.jsonl"), uploaded=uploaded, saved=[disk])]
+    if case == "superseded":
+        restores.insert(0, SimpleNamespace(journal=Path("second.jsonl"), uploaded=uploaded, saved=[DISK]))
+    monkeypatch.setattr(left_over_disks, "restores_with_disks", lambda *_: restores)
+    monkeypatch.setattr(left_over_disks.journal, "read", lambda _: recovery.journal.entries)
+
+    found = left_over_disks.wait_for_left_over_disks(session)
+    assert time.monotonic() == pytest.approx(waited, abs=2)
+    assert check_restore(session, [], session.sent, found) == []
+    pending = session.disk_record.pending if session.disk_record else []
+    assert pending == ([disk._replace(to_node="n0", target=TARGET)] if case in ("its own", "a later disk") else [])
 
 
 @pytest.mark.essential

@@ -10,7 +10,7 @@ import pytest
 
 from snapkit.restore.messages import save_disk_command
 from tests.cli import run
-from tests.restore.sticky_site import RESUME, needs_clients, rows_in, script, sticky_site
+from tests.restore.sticky_site import RESUME, WRITER, needs_clients, rows_in, script, sticky_site
 from tests.restore.terminal import at_terminal
 from tests.support.agents import installed, until
 from tests.support.machines import assert_survives_restart, rotate_signing_key
@@ -156,6 +156,55 @@ def test_a_held_job_blocks_another_restore_and_gets_its_own_disk_back_in_an_undo
     assert (undone.status, "check.data-lost" in undone.out) == (1, False), undone
     finish(undone)
     site.wait_for_rows(db="122")
+
+
+def change_task(site, job, **fields):
+    """Run release 2 of a job, whose task has other fields."""
+    record = site.client.get(f"/v1/job/{job}").value
+    record["TaskGroups"][0]["Tasks"][0] |= {"Env": {"RELEASE": "2"}, **fields}
+    site.client.put("/v1/jobs", {"Job": record})
+    until(lambda: (stub := site.current(job)) and stub["JobVersion"] == record["Version"] + 1)
+    pause()
+
+
+@pytest.mark.repeats(after=1)
+@pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])
+def test_a_renamed_task_keeps_its_files_through_a_restore_and_its_undo(tmp_path, monkeypatch, release):
+    def rows_of(task):
+        file = site.nodes["one"].data / "alloc" / site.current("db")["ID"] / task / "local/rows"
+        return file.read_text().split() if file.exists() else []
+
+    monkeypatch.setenv("NOMAD_BIN", installed(release))
+    with sticky_site(tmp_path, monkeypatch, "one") as site:
+        site.release(1, db="one")
+        site.client.save("night.snap")
+        change_task(site, "db", Name="renamed")  # Nomad itself gives it an empty directory.
+        site.plan_and_save()
+        finish(site.apply())
+        until(lambda: rows_of("t") == ["2", "1"])
+
+        script("save", run(*UNDO, "--confirm", site.confirmation).err)
+        finish(run(*UNDO, "--confirm", site.confirmation))
+        until(lambda: rows_of("renamed") == ["2", "1", "2"])
+
+
+def test_a_second_restore_waits_for_a_disk_that_the_first_has_left_over_and_hands_it_on(tmp_path, monkeypatch):
+    with sticky_site(tmp_path, monkeypatch, "one") as site:
+        site.release(1, other="one")
+        site.client.save("night.snap")
+        site.release(1, db="one")
+        slow_writer = {"command": "/bin/sh", "args": ["-c", f"trap '' INT TERM; {WRITER}"]}
+        change_task(site, "db", Config=slow_writer, KillTimeout=25 * 10**9)
+        site.client.save("noon.snap")
+        site.plan_and_save()
+        site.apply()
+        assert site.processes("db") == 1
+
+        second = run("restore", "noon.snap", "--confirm", site.confirmation, "--journal", "second.jsonl")
+        assert site.processes("db") == 0
+        script("put-back", second.out)
+        assert run("restore", "--resume", "second.jsonl", "--restart-lost").status == 0
+        site.wait_for_rows(db="122")
 
 
 def test_on_a_client_above_its_limit_the_allocation_starts_in_place_even_after_a_kill(tmp_path, monkeypatch):

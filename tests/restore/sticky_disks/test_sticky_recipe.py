@@ -28,7 +28,7 @@ THEN = "it's $(touch wrong)"
 OLD = "old; id"
 PROGRAMS = {
     "ssh": 'echo "${1%%@*} ${2%% *}" >>logins; cd "./${1#*@}" && exec sh -c "${2#sudo -n }"',
-    "nomad": 'if [ "$2" = api ]; then cat listed; else cat "$3/state.db"; fi',
+    "nomad": 'case $2$3 in api/v1/allocation/*) cat restored;; api*) cat listed;; *) cat "$3/state.db";; esac',
     "snapkit": 'cat "$2"',
 }
 JOB = {"Type": "service", "TaskGroups": [{"Name": "g", "EphemeralDisk": {"Sticky": True}}]}
@@ -48,11 +48,15 @@ class Site:
         self.old = self.add(then, OLD, "dead", 1)
         self.listed = [self.add(NOW, "new", "running", 5)]
         self.write("last night", [self.old])
+        self.set_restored_tasks({"Name": "my task"})
         self.script = StickyScript("last night", "0" * 64, [NOW, then], False, folder / "restore.jsonl")
 
     def install(self, name, program):
         (self.folder / name).write_text(f"#!/bin/sh\n{program}\n")
         (self.folder / name).chmod(0o755)
+
+    def set_restored_tasks(self, *tasks):
+        self.write("restored", {"TaskGroup": "g", "Job": {"TaskGroups": [{"Name": "g", "Tasks": tasks}]}})
 
     def set_free_space(self, kib):
         self.install("df", f"echo Filesystem 1024-blocks Used Available Capacity; echo my disk 9999 1 {kib} 63% /")
@@ -175,6 +179,29 @@ def test_no_data_is_put_back_before_the_restore_or_under_a_running_task(site):
     site.add(THEN, OLD, "running", 1)
     assert "already runs" in site.run("put-back", status=1)
     assert site.rows(THEN, "*") == [OLD, OLD]
+
+
+@pytest.mark.essential
+def test_a_renamed_task_gets_its_files_back_and_no_task_is_guessed(site):
+    site.write(f"{NOW}/data/alloc/new/sidecar/local/rows", "sidecar")
+    site.path(NOW, "new/without files/local").mkdir(parents=True)
+    site.set_restored_tasks({"Name": THEN}, {"Name": "cleanup", "Lifecycle": {"Hook": "poststop"}})
+    site.save_quickly()
+    site.restore()
+    assert f"restored tasks ({THEN}) get the files of my task, sidecar" in site.run("put-back", status=1)
+    assert site.rows(THEN, OLD) == [OLD, OLD]
+
+    site.set_restored_tasks({"Name": THEN}, {"Name": "sidecar"}, {"Name": "cleanup", "Lifecycle": {"Hook": "poststop"}})
+    site.run("put-back")
+    assert site.path(THEN, f"{OLD}/{THEN}/local/rows").read_text() == '"new"'
+    assert site.path(NOW, "new.keep/my task/local/rows").exists()
+
+
+def test_the_files_of_a_task_that_is_newer_than_the_backup_are_named(site):
+    site.write(f"{NOW}/data/alloc/new/sidecar/local/rows", "sidecar")
+    site.save_quickly()
+    site.restore()
+    assert "WARNING: no restored task is named sidecar" in site.run("put-back")
 
 
 def test_a_failed_transfer_leaves_the_target_as_it_was(site):

@@ -105,9 +105,7 @@ def test_unfinished_runs_that_were_dispatched_after_the_plan_share_one_finding(r
 @pytest.mark.essential
 def test_a_rollback_saves_the_state_after_its_wait_for_sticky_tasks(runs, monkeypatch):
     runs.apply()
-    monkeypatch.setattr(
-        confirm_rollback, "wait_for_sticky_tasks", lambda session: write(runs.client, "during-the-wait")
-    )
+    monkeypatch.setattr(confirm_rollback, "wait_for_sticky_tasks", lambda *_: write(runs.client, "during-the-wait"))
     [loss] = losses(rolled_back(runs, lambda: None))
     assert "default/during-the-wait" in loss
 
