@@ -10,6 +10,7 @@ from snapkit._internal.progress import phase
 from snapkit.analysis.actions.discarded_backups import discarded
 from snapkit.analysis.records.one_cluster import require_one_cluster
 from snapkit.archive.discovery.listing import ListedBackup
+from snapkit.archive.discovery.unreadable_backups import possibly_newer
 from snapkit.errors import LimitError, SourceError
 from snapkit.investigate.report.handout import check_source
 from snapkit.investigate.report.sections import CheckedSource
@@ -42,6 +43,8 @@ class ReadBackup(NamedTuple):
 def read_newest(stack: ExitStack, backups: Sequence[ListedBackup], count: int | None) -> list[ReadBackup]:
     """Read backups, the newest first, until `count` are usable. Return those that were read, the oldest first.
 
+    A file without a readable header is tried in any case, unless its name shows that it is older.
+
     Raises:
         SnapshotError: A file that is newer than all intact ones can't be read, or they are from different clusters.
     """
@@ -49,8 +52,11 @@ def read_newest(stack: ExitStack, backups: Sequence[ListedBackup], count: int | 
     opener = SeriesOpener(total)
     read: list[ReadBackup] = []
     opened: list[Snapshot] = []
+    wanted: set[str] | None = None  # once there are enough: the names of the files that may be newer
     with phase("Reading backups") as progress:
         for backup in reversed(backups):
+            if wanted is not None and backup.name not in wanted:
+                continue
             progress(len(opened), total)
             try:
                 read.append(ReadBackup(backup, open_if_intact(stack, backup)))
@@ -65,7 +71,7 @@ def read_newest(stack: ExitStack, backups: Sequence[ListedBackup], count: int | 
                 opener.add(snapshot)
             opened.insert(0, snapshot)
             if count is not None and len(opened) >= count and len(opened) - len(discarded(opened)) >= count:
-                break
+                wanted = {each.name for each in possibly_newer(backups, backup)} if backup.is_readable else set()
     return read[::-1]
 
 

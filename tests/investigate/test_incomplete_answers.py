@@ -4,7 +4,6 @@ import html
 import json
 import re
 import shutil
-import warnings
 from pathlib import Path
 
 import fsspec
@@ -137,16 +136,6 @@ def test_variables_without_their_key_are_not_taken_for_no_match():
     assert "The keystore can't be read" in failed(run("search", files, "rotated", "--keystore", "none"))
 
 
-@pytest.mark.essential
-def test_python_warns_about_variables_without_their_key():
-    with snapkit.Backups(OLD / "*.snap") as backups:
-        for search in (backups.search, backups[-1].search, backups[-1].hits):
-            with pytest.warns(SeriesWarning, match="can't be decrypted.*keystore=DIR"):
-                assert len(search("rotated")) == 0
-            with warnings.catch_warnings(action="error"):
-                assert len(search("rotated", keystore=OLD / "keystore")) == 1
-
-
 def test_a_data_directory_is_searched_with_its_own_keystore():
     shutil.copytree(max((OLD / "raft-snapshots").iterdir()), "server/raft/snapshots/2-132-1795471921572")
     assert run("search", "server", "rotated").status == 2
@@ -175,7 +164,8 @@ def test_a_damaged_log_is_not_taken_for_no_match():
     assert run("search", "no-such-text", "--log", SERVER).status == 1
     ran = run("search", "stratum", "--log", server)
     assert (ran.status, ran.out, ran.err.splitlines()[-1]) == (2, "", INCOMPLETE)
-    with snapkit.Backups(SERVER.parent / "*.snap") as backups, pytest.warns(SeriesWarning) as caught:
+    backups = snapkit.Backups(SERVER.parent / "*.snap", allow_incomplete=True)
+    with backups, pytest.warns(SeriesWarning) as caught:
         backups.search("stratum", log=server)
     assert any(re.match("Not searched: .*raft.db has lost", str(each.message)) for each in caught)
 

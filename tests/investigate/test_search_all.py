@@ -56,7 +56,8 @@ def test_several_files_have_the_rows_of_each():
 @pytest.mark.filterwarnings("ignore:Not read")  # when they are opened
 def test_a_damaged_file_hides_no_match_in_python():
     Path(FILES[2]).write_bytes(Path(FILES[2]).read_bytes()[:5000])
-    with snapkit.Backups("week") as backups, pytest.warns(SeriesWarning, match=f"Not read: {FILES[2]}"):
+    backups = snapkit.Backups("week", allow_incomplete=True)
+    with backups, pytest.warns(SeriesWarning, match=f"Not read: {FILES[2]}"):
         assert set(backups.search("stratum").File) == {FILES[1]}
 
 

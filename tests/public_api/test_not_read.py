@@ -304,7 +304,8 @@ def test_a_broken_link_to_a_backup_is_named():
     days("d/1.snap")
     Path("d/old").mkdir()
     Path("d/old/2.snap").symlink_to("not-mounted/2.snap")
-    assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old/2.snap. ")
+    ran = run("inspect", "d")
+    assert (ran.status, "Not read: d/old/2.snap. It may be newer" in ran.err) == (2, True)
 
 
 def test_an_open_log_counts_as_read():
@@ -321,11 +322,12 @@ def test_the_note_precedes_an_error_that_rests_on_a_part():
 
 
 def test_a_subdirectory_that_is_too_large_is_named(monkeypatch):
-    days("d/1.snap", "d/old/2.snap", "d/old/3.snap")
+    days("d/old/1.snap", "d/old/2.snap", "d/3.snap")
     monkeypatch.setattr(backups_in_subdirectories, "MAX_ENTRIES", 1)
     assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old. ")
 
 
+@pytest.mark.essential
 def test_a_subdirectory_that_cannot_be_listed_is_named(monkeypatch):
     days("d/1.snap", "d/old/2.snap")
     scandir = os.scandir
@@ -336,7 +338,8 @@ def test_a_subdirectory_that_cannot_be_listed_is_named(monkeypatch):
         return scandir(path)
 
     monkeypatch.setattr(os, "scandir", denying)
-    assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old. ")
+    ran = run("inspect", "d")
+    assert (ran.status, "Not read: d/old. " in ran.err) == (2, True)
 
 
 def test_a_failed_walk_clears_no_subdirectory():
@@ -371,19 +374,16 @@ def test_copies_of_the_keystore_get_no_note(backup):
     assert notes_of_command("inspect FORM", [f"{folder}/"]) == []
 
 
-def test_the_subdirectories_of_a_bucket_are_named_and_not_listed(monkeypatch):
-    days("memory://b/1.snap", "memory://b/old/2.snap", "memory://b/.trash/3.snap")
+def test_the_subdirectories_of_a_bucket_are_named():
+    days("memory://b/old/1.snap", "memory://b/2.snap", "memory://b/.trash/3.snap")
     fsspec.filesystem("memory").pipe("/b/consul/consul.snap", b"x")
     for other in ("memory://b/old/", "memory://b/old/*.snap"):
         assert notes_of_command("timeline FORM", ["memory://b/", other]) == []
-    listed, ls = set(), MemoryFileSystem.ls
-    monkeypatch.setattr(MemoryFileSystem, "ls", lambda *args, **options: listed.add(args[1]) or ls(*args, **options))
     [note] = notes_of_command("inspect FORM", ["memory://b/"])
     assert note.startswith("Not read: memory://b/old/. ")
-    assert {path.strip("/") for path in listed} == {"b"}
 
 
-@pytest.mark.parametrize("paths", [("d/1.snap", "d/2/"), ("d/",), ("d/", "d/2.snap"), ("d/1/",), ("d/1.snap",)])
+@pytest.mark.parametrize("paths", [("d/1/", "d/2.snap"), ("d/",), ("d/", "d/2.snap"), ("d/1/",), ("d/1.snap",)])
 def test_few_of_the_other_files_are_opened_and_each_once_for_the_note(paths, monkeypatch):
     days(*paths)
     for number in range(40):

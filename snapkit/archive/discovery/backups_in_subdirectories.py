@@ -20,6 +20,7 @@ from snapkit.errors import SourceError
 
 MAX_ENTRIES = 500  # files and directories in a search for a note. It must take less time than starting snapkit
 MAX_SHARED_ENTRIES = 10_000  # the same in a search for secrets
+MAX_NAMES = 200_000  # the same in a search that opens no file
 _OTHER_PRODUCT = re.compile("consul|vault", re.IGNORECASE)
 
 
@@ -41,12 +42,18 @@ def is_keystore(name: str) -> bool:
     return name.lower().startswith("keystore")
 
 
-def search_below(directory: str, *, is_shared: bool = False) -> Contents:
-    """Search the subdirectories of a local directory. `is_shared` adds its own files, hidden ones, and keystores."""
+def search_below(directory: str, *, is_shared: bool = False, only_names: bool = False) -> Contents:
+    """Search the subdirectories of a local directory.
+
+    `is_shared` adds its own files, hidden ones, and keystores. With `only_names`, the search opens no file, so it finds
+    only the snapshots that are named like one, but gets much further.
+    """
     contents = Contents()
     folders = deque([directory])
     seen = {str(parent) for parent in Path(os.path.realpath(directory)).parents}  # a link to a parent is a loop too
     entries_left = MAX_SHARED_ENTRIES if is_shared else MAX_ENTRIES
+    if only_names:
+        entries_left = MAX_NAMES
     while folders:
         folder = folders.popleft()
         if (real := os.path.realpath(folder)) in seen:
@@ -72,6 +79,8 @@ def search_below(directory: str, *, is_shared: bool = False) -> Contents:
                 branches = {Path(each).relative_to(directory).parts[:1] for each in (folder, *folders)}
                 contents.unsearched += [str(Path(directory, *branch)) for branch in sorted(branches)]
                 break
+            if only_names:
+                files = [file for file in files if file.name in (META, STATE) or _is_named_like_backup(file.path)]
             _add_files(contents, folder, files)
         folders += [entry.path for entry in subfolders if is_shared or not is_keystore(entry.name)]
     return contents
@@ -100,10 +109,10 @@ def _add_files(contents: Contents, folder: str, files: list[os.DirEntry[str]]) -
 
 def _is_named_like_backup(path: str) -> bool:
     """Whether a file needs no closer look. On a mounted bucket, each look is a request."""
-    file = Path(path)
-    if file.name.startswith(".") or _OTHER_PRODUCT.search(f"{file.parent.name}/{file.name}"):
+    if SNAPSHOT_SUFFIX.search(path) is None:
         return False
-    return SNAPSHOT_SUFFIX.search(file.name) is not None
+    file = Path(path)
+    return not (file.name.startswith(".") or _OTHER_PRODUCT.search(f"{file.parent.name}/{file.name}"))
 
 
 def _header_of(path: str) -> Header:

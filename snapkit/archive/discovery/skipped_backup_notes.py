@@ -15,14 +15,14 @@ from snapkit._internal.remedies import remedy
 from snapkit._internal.source_notes import not_read, source_notes
 from snapkit.archive.data_directory import DataDirectory, find_data_directory
 from snapkit.archive.discovery.backups_beside_state import has_state, neighbours, own_state, unsearched_neighbours
-from snapkit.archive.discovery.backups_in_subdirectories import Contents, prefixes_below, search_below
+from snapkit.archive.discovery.backups_in_subdirectories import Contents, search_below
 from snapkit.archive.io.object_storage import describe
 from snapkit.errors import SourceError
 
 MAX_UNPACKED = 7  # directories that the advice names one by one
 
 
-def snapshots_beside(directory: str) -> list[str]:
+def snapshots_beside(directory: str) -> Contents:
     """Return a local directory's snapshots apart from the backups at its top. Note its servers, and the limits."""
     contents = search_below(directory)
     with_state = list(contents.servers)  # The search has not entered these.
@@ -33,7 +33,7 @@ def snapshots_beside(directory: str) -> list[str]:
     if _is_snapshot(Path(directory)):
         contents.snapshots.append(directory)
     note_limits(contents)
-    return contents.snapshots
+    return contents
 
 
 def _is_snapshot(path: Path) -> bool:
@@ -80,13 +80,13 @@ def note_snapshots(snapshots: Sequence[str], remedy_name: str, preface: str = ""
             notes.add_part(name, advice)
 
 
-def note_prefixes(url: str, backups: Sequence[str], remedy_name: str) -> None:
+def note_prefixes(prefixes: Sequence[str], backups: Sequence[str], remedy_name: str) -> None:
     """Note the subdirectories of a URL. The remedy gets patterns for names like those of its backups, at any depth."""
     patterns = ["/**/".join(pattern.rsplit("/", 1)) for pattern in _patterns_of(map(describe, backups))]
-    for prefix in prefixes_below(url):
+    for prefix in prefixes:
         not_read(
             prefix,
-            f"The subdirectories of a URL are not searched for backups. {_pattern_advice(remedy_name, patterns)}",
+            f"The backups in the subdirectories of a URL are not read. {_pattern_advice(remedy_name, patterns)}",
         )
 
 

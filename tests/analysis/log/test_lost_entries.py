@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,7 @@ import pytest
 import snapkit
 from snapkit._internal.raftlog.entries import find_log, read_entries
 from snapkit._internal.source_notes import SeriesWarning
+from snapkit.errors import IncompleteError
 from tests._internal.raftlog.disks import PAGE, Pages, damaged_disk, overwrite, raft_db, unpacked, zeroed
 from tests._internal.raftlog.servers import data_directory
 from tests.cli import run
@@ -39,14 +41,14 @@ def damaged(tmp_path_factory) -> Path:
     ],
 )
 def test_python_gets_one_warning_that_names_them(damaged, call):
-    with pytest.warns(SeriesWarning) as caught:
+    with pytest.warns(SeriesWarning) as caught, suppress(IncompleteError):
         call(damaged)
     assert sum(f"the answer is incomplete. {LOST}" in str(each.message) for each in caught) == 1
 
 
 def test_a_log_that_is_open_already_warns_again(damaged):
     with pytest.warns(SeriesWarning):
-        log = snapkit.open_log(damaged)
+        log = snapkit.open_log(damaged, allow_incomplete=True)
     with log, pytest.warns(SeriesWarning) as caught:
         snapkit.actions(BACKUPS, log=log)
     assert (log.lost_entries, "damaged" in repr(log)) == (LOST, True)
