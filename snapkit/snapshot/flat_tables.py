@@ -30,6 +30,7 @@ from snapkit.snapshot.arrow_frames import to_frame
 from snapkit.snapshot.nested_columns import Own, Reader, Selection, dotted_columns, type_of_item
 from snapkit.snapshot.tables import TEXT
 from snapkit.snapshot.template_references import references
+from snapkit.snapshot.versions_in_use import VersionsInUse
 
 KEY, NUMBER, SNAPSHOT, VALUE = Own.KEY, Own.NUMBER, Own.SNAPSHOT, Own.VALUE
 COUNTS = ("Running", "Starting", "Failed", "Queued")  # of a task group, in its job's summary
@@ -51,11 +52,13 @@ class FlatTable:
     counts_resources: bool = False  #: Whether `combine` also takes `counts_poststart`, which depends on the release
     #: Whether its rows are the items of the first selection, in their order. Then it has their other fields too
     has_item_fields: bool = False
+    has_versions_in_use: bool = False  #: Whether its selections of `jobs` also get the versions that allocations run
 
     @property
     def sources(self) -> list[str]:
         """The stored tables that it is computed from."""
-        return list(dict.fromkeys(selection.table for selection in self.selections))
+        selected = list(dict.fromkeys(selection.table for selection in self.selections))
+        return [*selected, "allocs"] if self.has_versions_in_use else selected
 
     @property
     def fields_of_item(self) -> list[str]:
@@ -103,11 +106,13 @@ class FlatReader:
         self._mask = mask
         self._counts_poststart = True
         self._mask_of_events = mask if any(table.has_messages for table in tables) else None
+        self._versions_in_use = VersionsInUse()
         by_source = defaultdict(list)
         for table in tables:
             for selection in table.selections:
-                by_source[selection.table].append(selection)
-        self._readers = {source: Reader(BY_TABLE[source], selections) for source, selections in by_source.items()}
+                by_source[selection.table, table.has_versions_in_use].append(selection)
+        #: By the stored table, and by whether the reader also gets the versions in use.
+        self._readers = {key: Reader(BY_TABLE[key[0]], selections) for key, selections in by_source.items()}
 
     def take(self, source: str, records: Iterable[Buffer], snapshot: int = 0) -> None:
         """Decode the next records of a stored table, if a flat table needs them.
@@ -116,13 +121,18 @@ class FlatReader:
         """
         if source == BEFORE_POSTSTART and any(True for _ in records):
             self._counts_poststart = False
-        elif source in self._readers:
-            self._readers[source].take(with_masked_events(source, records, self._mask_of_events), snapshot)
+            return
+        records = list(records)
+        for key in self._readers.keys() & {(source, False), (source, True)}:
+            self._readers[key].take(with_masked_events(source, records, self._mask_of_events), snapshot)
+        if source == "allocs" and ("jobs", True) in self._readers:
+            self._readers["jobs", True].take(self._versions_in_use.take(records, snapshot), snapshot)
 
     def frame(self, table: FlatTable) -> pd.DataFrame:
         """Return one of the tables with its column `_snapshot`, after the last record."""
         mask_of_parts = None if table.from_secrets else self._mask
-        parts = [self._readers[each.table].table(each, mask_of_parts) for each in table.selections]
+        readers = [self._readers[each.table, table.has_versions_in_use] for each in table.selections]
+        parts = [reader.table(each, mask_of_parts) for reader, each in zip(readers, table.selections, strict=True)]
         options = {"counts_poststart": self._counts_poststart} if table.counts_resources else {}
         frame = table.combine(*map(_plain_frame, parts), **options)
         columns = [name for name in frame.columns if not name.startswith("_")]
@@ -470,6 +480,7 @@ FLAT_TABLES: Mapping[str, FlatTable] = {
         ),
         _job_references,
         from_secrets="Name",
+        has_versions_in_use=True,
     ),
     "placement_failures": FlatTable(
         "a reason why an evaluation is blocked",

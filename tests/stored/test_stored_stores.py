@@ -122,6 +122,21 @@ def test_the_same_backups_still_get_the_same_ids_and_column_types(monkeypatch):
     assert old_columns <= new_columns
 
 
+@written_by("0.19.0")
+def test_job_references_is_read_again_for_the_versions_that_allocations_run(monkeypatch):
+    unpack("stored.tar.xz")
+    monkeypatch.chdir("stored")
+    with duckdb.connect("fleet/fleet.duckdb") as connection:
+        services = connection.sql("FROM records.services ORDER BY record_id").fetchall()
+        connection.execute("DELETE FROM records.job_references")  # stands for the rows that this format lacks
+        connection.execute("DELETE FROM internal.spans WHERE \"table\" = 'job_references'")
+    catalog = snapkit.Catalog("backups/prod/*.snap", store="fleet", workers=1)
+    expected = sum(len(snapkit.open(file).job_references) for file in Path("backups/prod").glob("*.snap"))
+    assert len(catalog.sql("FROM job_references")) == expected > 0
+    with duckdb.connect("fleet/fleet.duckdb", read_only=True) as connection:
+        assert connection.sql("FROM records.services ORDER BY record_id").fetchall() == services
+
+
 # -- `fleet check`
 
 

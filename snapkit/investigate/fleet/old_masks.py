@@ -32,6 +32,7 @@ from snapkit.snapshot.fleet_store_tables import OTHER
 from snapkit.snapshot.tables import MAX_CACHED_JSON
 
 FIRST_FORMAT = 1  # The Parquet files before it have the same masks.
+_CURRENT_MASKS = 4  # the first format that has them
 #: A cell without a match has no password in mount options. So most JSON need not be parsed.
 _MAY_HAVE_SECRET = r"(?i)(pass\w*|secret)="
 _INTERPOLATED = ("tag", "address")  # the contents of the fields that a client interpolates
@@ -57,6 +58,8 @@ class Remasker:
 
     def rows(self, table: str, rows: pa.Table) -> tuple[pa.Table, set[int]]:
         """Return rows with the current masks, and the IDs of those that must be read from their backups again."""
+        if self._version >= _CURRENT_MASKS:
+            return rows, set()
         if table == "allocs":
             self._collect_messages(rows)
         outdated = set()

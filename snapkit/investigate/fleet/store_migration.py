@@ -60,6 +60,7 @@ _UNCHANGED_FIELDS = (
     "error",
     "sha256",
 )
+_FIRST_WITH_VERSIONS_IN_USE = 5  # a format
 BATCH = 2_048  # records that are masked at once
 CATALOG, RECORDS = "catalog.parquet", "dataset"  # the backups, and the directory with their records
 
@@ -87,6 +88,8 @@ def copy_masked(old: Connection, writer: Writer, mask: Mask) -> None:
             outdated |= _add_masked(writer, table, rows, remasker)
         if outdated:
             writer.forget_records(table, outdated)
+    if format_of(old) < _FIRST_WITH_VERSIONS_IN_USE:
+        writer.read_again("job_references", {backup.sha256 for backup in known.backups.values() if not backup.gone})
 
 
 def _batches_of(connection: Connection, table: str) -> pa.RecordBatchReader:
