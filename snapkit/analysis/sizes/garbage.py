@@ -24,9 +24,10 @@ __all__ = ["Thresholds", "by_table", "collectable"]
 def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thresholds | None = None) -> pd.DataFrame:
     """Return the records that garbage collection will remove if nothing changes, the earliest first.
 
-    These are dead jobs with all their records, terminal evaluations with their allocations, finished deployments, and
-    nodes that are down. Expired tokens, CSI volumes and plugins, and root keys are not listed. `nomad system gc`
-    ignores the thresholds, so it also removes the records that are not due yet.
+    These are dead jobs with all their records, terminal evaluations with their allocations, finished deployments,
+    nodes that are down, and tokens that have expired by `now`. CSI volumes and plugins, and root keys are not listed.
+    `nomad system gc` ignores the thresholds, so it also removes the records that are not due yet. One run removes at
+    most 4,096 local and 4,096 global tokens, and only the authoritative region removes global ones.
 
     Args:
         snapshot: Anything that `open()` accepts, or an open Snapshot (which stays open).
@@ -34,9 +35,9 @@ def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thr
         thresholds: The servers' settings, which a snapshot does not contain. Default: Nomad's defaults.
 
     Returns:
-        Table (str), Key (object; tuples), Namespace, Job (str; NA for nodes), Collector (str; `job`, `eval`,
-        `deployment` or `node`), Due (datetime64[ns, UTC]; when it becomes eligible), Now (boolean; whether it is
-        due), Bytes (Int64).
+        Table (str), Key (object; tuples), Namespace, Job (str; NA for nodes and tokens), Collector (str; `job`,
+        `eval`, `deployment`, `node` or `token`), Due (datetime64[ns, UTC]; when it becomes eligible), Now (boolean;
+        whether it is due), Bytes (Int64).
 
     Raises:
         SnapshotError: The time of the snapshot is unknown, and `now` is not given.
@@ -48,7 +49,7 @@ def collectable(snapshot: Snapshot, now: datetime | None = None, thresholds: Thr
         raise SnapshotError("The time of the snapshot is unknown.", snapshot.meta.source, advice)
     if moment.tzinfo is None:
         moment = moment.tz_localize("UTC")
-    garbage = sorted(find_garbage(snapshot, thresholds or Thresholds()), key=lambda each: each.due)
+    garbage = sorted(find_garbage(snapshot, thresholds or Thresholds(), moment.value), key=lambda each: each.due)
     columns = {"Table": "str", "Key": "object", "Namespace": "str", "Job": "str", "Collector": "str"}
     frame = typed_frame(columns | {"Due": TIME, "Bytes": "Int64"}, garbage)
     frame.insert(len(frame.columns) - 1, "Now", (frame["Due"] <= moment).astype("boolean"))

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 from snapkit._internal.model.decoding import decoded
 from snapkit._internal.model.jobs import Job, JobKey
 from snapkit._internal.model.statuses import ACTIVE_DEPLOYMENT, CLIENT_TERMINAL, SERVER_TERMINAL, TERMINAL_EVAL
-from snapkit._internal.schema.codec import Buffer, as_list, number_field, text, text_field
+from snapkit._internal.schema.codec import Buffer, as_list, moment_field, number_field, text, text_field
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit._internal.time_units import HOUR, SECOND
 from snapkit.analysis.sizes.fields import records_by_type, table_in_errors, unpacked
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from snapkit.snapshot import Snapshot
 
 NEVER = 2**63 - 1
+MAX_TOKENS = 4_096  # local or global ones that one collection removes
 #: The tables whose records are removed with their job.
 JOB_TABLES = (
     "jobs", "job_versions", "job_summaries", "job_submissions", "periodic_launches", "scaling_policies",
@@ -46,6 +47,7 @@ FIELDS = {
     "deployments": ("Status", "ModifyTime", "ModifyIndex"),
     "nodes": ("Status", "StatusUpdatedAt", "ModifyIndex"),
     "services": ("AllocID",),
+    "acl_tokens": ("ExpirationTime", "CreateTime", "CreateIndex"),
 }  # fmt: skip
 
 Row: TypeAlias = dict[str, Any]  # the unpacked `FIELDS` of a record
@@ -60,6 +62,7 @@ class Thresholds:
     batch_eval_gc_threshold: int = 24 * HOUR
     deployment_gc_threshold: int = HOUR
     node_gc_threshold: int = 24 * HOUR
+    acl_token_gc_threshold: int = HOUR  # counts from the creation of a token, which also has to have expired
 
 
 class Garbage(NamedTuple):
@@ -69,14 +72,14 @@ class Garbage(NamedTuple):
     key: tuple[Any, ...]
     namespace: str | None
     job: str | None
-    collector: str  # job, eval, deployment or node
+    collector: str  # job, eval, deployment, node or token
     due: int
     size: int  # in bytes
 
 
-def find_garbage(snapshot: Snapshot, thresholds: Thresholds) -> Iterator[Garbage]:
-    """Yield all records that will be removed at some time."""
-    return _Collector(snapshot, thresholds).garbage()
+def find_garbage(snapshot: Snapshot, thresholds: Thresholds, now: int) -> Iterator[Garbage]:
+    """Yield all records that will be removed at some time, except for the tokens that are still valid `now`."""
+    return _Collector(snapshot, thresholds).garbage(now)
 
 
 class _Collector:
@@ -93,7 +96,7 @@ class _Collector:
         for alloc in self._rows["allocs"]:
             self._allocs_of_eval[text_field(alloc["EvalID"])].append(alloc)
 
-    def garbage(self) -> Iterator[Garbage]:
+    def garbage(self, now: int) -> Iterator[Garbage]:
         evals_due = []
         by_eval: dict[str, int] = {}  # by allocation ID. One without an evaluation is only collected with its job
         for evaluation in self._rows["evals"]:
@@ -115,6 +118,7 @@ class _Collector:
             ),
             "nodes": self._garbage_with_due_times("nodes", "node", self._nodes_due(by_alloc), {}),
             "services": self._garbage_with_due_times("services", "eval", services_due, {}),
+            "acl_tokens": self._garbage_with_due_times("acl_tokens", "token", self._tokens_due(now), {}),
         }
         for table, rows in self._rows.items():
             dated = by_table.get(table) or self._garbage_with_due_times(table, "job", [NEVER] * len(rows), jobs_due)
@@ -220,6 +224,15 @@ class _Collector:
             since = self._age_origin((number_field(node["StatusUpdatedAt"]) or 0) * SECOND, node["ModifyIndex"])
             old_enough = since + self._thresholds.node_gc_threshold if node["Status"] == b"down" else NEVER
             due.append(max(old_enough, blocked[text_field(node["ID"])]))
+        return due
+
+    def _tokens_due(self, now: int) -> list[int]:
+        """Return when each expired token is due (Nomad's expiredACLTokenGC)."""
+        due = []
+        for token in self._rows["acl_tokens"]:
+            expiry = moment_field(token["ExpirationTime"]) or NEVER
+            created = self._age_origin(moment_field(token["CreateTime"]), token["CreateIndex"])
+            due.append(max(expiry, created + self._thresholds.acl_token_gc_threshold) if expiry < now else NEVER)
         return due
 
     def _blocked_until(self, field: str, allocs_due: Mapping[str, int]) -> dict[str, int]:

@@ -297,6 +297,21 @@ def test_a_state_with_a_time_table_is_judged_by_that(open_: Open) -> None:
     assert found == {"n": 24, "j": 4, "k": 5, "e10": 1, "e11": 2, "e20": 2, "e29": 3, "e31": round(late + 1, 3), "d": 3}
 
 
+def test_a_token_is_garbage_once_it_has_expired() -> None:
+    def token(name: str, hours: float | None) -> dict[str, Any]:
+        expiry = (
+            None
+            if hours is None
+            else forge.go_time(62_135_596_800 + samples.SECONDS + int(hours * 3600), START % 10**9)
+        )
+        return {"AccessorID": name, "CreateTime": samples.GO_TIME, "ExpirationTime": expiry}
+
+    tokens = [token("brief", 0.25), token("expired", 2), token("valid", 4), token("forever", None)]
+    with snapkit.open(samples.archive({"acl_tokens": tokens})) as snap:
+        found = dues(snap, now=pd.Timestamp(START + 3 * HOUR))
+    assert found == {("acl_tokens", "brief"): ("token", 1), ("acl_tokens", "expired"): ("token", 2)}
+
+
 # -- the frame
 
 
@@ -316,7 +331,7 @@ def test_the_frame_of_a_real_archive(archive: str, opened: Open) -> None:
         "KeyText": "str",
     }
     assert frame.Due.is_monotonic_increasing
-    assert set(frame.Collector) <= {"job", "eval", "deployment", "node"}
+    assert set(frame.Collector) <= {"job", "eval", "deployment", "node", "token"}
     assert (frame.Now == (frame.Due <= snap.meta.created)).all()
     for table, key, size in zip(frame.Table, frame.Key, frame.Bytes, strict=True):
         sizes = snap.record_bytes(table)
@@ -374,7 +389,9 @@ def test_the_command_prints_totals_and_objects() -> None:
     objects = json.loads(output_of("sizes", friday, "--gc", "--by", "object", "--now", "2030-01-01", "--json"))
     total = sum(row["Bytes"] for row in json.loads(output_of("sizes", friday, "--gc", "--now", "2030-01-01", "--json")))
     assert total == sum(row["Bytes"] for row in objects) > 0
-    assert f"`nomad system gc` would remove {len(objects)} records" in output_of("sizes", friday, "--gc")
+    assert f"`nomad system gc` would remove {len(objects)} records" in output_of(
+        "sizes", friday, "--gc", "--now", "2030-01-01"
+    )
     assert "--now requires --gc" in failed(run("sizes", friday, "--now", "now"))
     assert "--gc can't be combined" in failed(run("sizes", friday, "--gc", "--by", "job"))
 
