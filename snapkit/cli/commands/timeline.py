@@ -49,7 +49,7 @@ def timeline(
     files: Annotated[list[str], argument(f"Snapshots of one cluster, in any order. {FILE}", "FILE")],
     kind: Annotated[list[str] | None, option("Only this kind, such as job.submitted, job or 'acl_*'.")] = None,
     table: Tables = None,
-    job: Annotated[list[str] | None, option("Only this job, such as web or 'web*'.")] = None,
+    job: Annotated[list[str] | None, option("Only this job and its runs, such as web or 'web*'.")] = None,
     node: Annotated[list[str] | None, option("Only this node: its name, ID or ID prefix.")] = None,
     since: Annotated[str | None, option("Only events that may be at or after this time (UTC).", "TIME")] = None,
     until: Annotated[str | None, option("Only events that may be at or before this time (UTC).", "TIME")] = None,
