@@ -20,7 +20,9 @@ from snapkit.analysis.actions import Action, object_name
 from snapkit.analysis.health.desired_allocations import current_deployment
 from snapkit.analysis.health.faults import Kind
 from snapkit.archive.copy_marks import is_redacted
+from snapkit.investigate.why.malicious_jobs import is_malicious, review_step
 from snapkit.investigate.why.names import job_name
+from snapkit.investigate.why.observations import Observation
 from snapkit.investigate.why.outage import Outage
 from snapkit.investigate.why.restart_obstacles import missing_node
 from snapkit.investigate.why.series import JobEdit, is_off
@@ -174,11 +176,21 @@ def job_recovery_step(outage: Outage, cause: JobEdit) -> NextStep | None:
     running = [seen for seen in earlier if not is_off(seen.spec)]
     if not running:
         return None
-    seen = running[-1]
+    sources = {snapshot.meta.index or 0: snapshot for snapshot in reversed(outage.series.snapshots)}
+    seen = next((each for each in reversed(running) if not is_malicious(sources[each.index], outage.key)), None)
+    if seen is None:
+        return review_step(outage)
     has_failed = seen.works is False or any(attempt.version <= seen.index for attempt in outage.failures)
-    if has_failed and outage.last_good is not None:
-        seen = outage.last_good
-    source = next(snapshot for snapshot in outage.series.snapshots if (snapshot.meta.index or 0) == seen.index)
+    good = outage.last_good
+    if has_failed and good is not None and not is_malicious(sources[good.index], outage.key):
+        seen = good
+    step = _recovery_from(outage, cause, seen, sources[seen.index], has_failed=has_failed)
+    return step._replace(restores=outage.key)
+
+
+def _recovery_from(
+    outage: Outage, cause: JobEdit, seen: Observation, source: Snapshot, *, has_failed: bool
+) -> NextStep:
     if is_redacted(source.archive.meta):
         return _use_original(source, cause.action)
     live, saved = outage.now.spec, seen.spec or outage.spec

@@ -8,6 +8,7 @@ from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
 from snapkit.investigate.why.advice_to_recover import CORRECT, job_recovery_step
+from snapkit.investigate.why.malicious_jobs import is_malicious, review_step
 from snapkit.investigate.why.names import job_name
 from snapkit.investigate.why.outage import MARGIN, Outage
 from snapkit.investigate.why.restart_obstacles import missing_node, missing_variable
@@ -44,7 +45,8 @@ def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | No
             return _inspection_step(job, lack)
     if edits[0].version <= job.CreateIndex:  # a purge deletes the versions, so only a snapshot has those from before
         return job_recovery_step(changed, edits[0])
-    return _scaling_step(changed, job, edits) or _revert(changed, job, edits)
+    scaling = None if is_malicious(changed.cluster.snapshot, key) else _scaling_step(changed, job, edits)
+    return scaling or _revert(changed, job, edits)
 
 
 def _edits_to_undo(changed: Outage, suspects: Sequence[SuspectChange]) -> list[JobEdit]:
@@ -106,9 +108,17 @@ def _would_run(changed: Outage, version: Job) -> bool:
 
 
 def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
-    versions = stored_versions(changed.cluster.snapshot, [job.key])[job.key]
+    snapshot = changed.cluster.snapshot
+    versions = stored_versions(snapshot, [job.key])[job.key]
     causes = [edit.after.Version for edit in edits if edit.after is not None]
-    revert = choose_revert(versions, causes, _working_versions(changed, job))
+    worked = _working_versions(changed, job)
+    revert = choose_revert(versions, causes, worked)
+    attacks = []  # A malicious version has to be undone too, however well it ran.
+    while revert.version is not None and is_malicious(snapshot, (*job.key, revert.version), "job_versions"):
+        attacks.append(revert.version)
+        revert = choose_revert(versions, [*causes, *attacks], worked)
+    if revert.version is None and attacks:
+        return review_step(changed, f"Version {attacks[0]} of job {changed.name}")
     if revert.version is None:
         return _inspection_step(job, revert.remark)
     target = next(version for version in versions if (version.get("Version") or 0) == revert.version)
@@ -161,4 +171,5 @@ def _revert_step(job: Job, revert: Revert, advice: str) -> NextStep:
     # Otherwise the command waits for the promotion. For a system job, Nomad 1.11.3 monitors the failed deployment of
     # the bad version, and exits with 1 although the revert has worked.
     flags = ["-detach"] if revert.has_canaries or job.is_system else []
-    return NextStep(text, _nomad_job_command("revert", job, str(revert.version), flags=flags))
+    command = _nomad_job_command("revert", job, str(revert.version), flags=flags)
+    return NextStep(text, command, restores=job.key)

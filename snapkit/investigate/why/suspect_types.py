@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.shell import shell_line
 from snapkit._internal.display.text import capitalized
+from snapkit._internal.model.jobs import JobKey
 from snapkit.analysis.actions import Action
 
 PIPE = "|"  # as the first word of a command: it reads the output of the previous one
@@ -37,6 +38,7 @@ class NextStep(NamedTuple):
     text: str
     command: tuple[str, ...] = ()
     then: tuple[tuple[str, ...], ...] = ()  # the commands that follow if it succeeds
+    restores: JobKey | None = None  # the job that it reverts or recovers, to a version that is not malicious
 
     @property
     def command_line(self) -> str:

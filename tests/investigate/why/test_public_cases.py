@@ -42,3 +42,15 @@ def test_a_new_job_keeps_its_cause_with_an_earlier_snapshot(files):
 def test_an_ignored_memory_max_is_named():
     answer = snapkit.why("resize", PUBLIC / "memory-max.snap")
     assert "limit is 32 MB. Nomad ignored memory_max = 512, because memory oversubscription" in answer.evidence
+
+
+def test_the_stalled_update_of_a_system_job_is_continued():
+    """The snapshot is from Nomad 1.11.3, where this command finished the update."""
+    answer = snapkit.why("shipper", PUBLIC / "stalled-update.snap")
+    assert answer.command == "nomad job eval -namespace=default -detach shipper"
+
+
+def test_a_stopped_allocation_that_holds_the_memory_is_named():
+    answer = snapkit.why("indexer", PUBLIC / "before-hung-stop.snap", PUBLIC / "hung-stop.snap")
+    assert "stopped allocation fedabcbc of job render" in " ".join(answer.to_text().split())
+    assert answer.command.startswith("nomad alloc status -namespace=default fedabcbc-")
