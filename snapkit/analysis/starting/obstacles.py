@@ -45,6 +45,7 @@ class ObstacleKind(StrEnum):
     TOO_LARGE = "too-large"  # it is larger than any matching node, or its port is reserved there
     NO_VARIABLE = "no-variable"
     NO_PERMISSION = "no-permission"
+    UNCERTAIN = "uncertain"  # only after the loss of a node: it may or may not be replaced
 
 
 class Obstacle(NamedTuple):
@@ -57,6 +58,9 @@ class Obstacle(NamedTuple):
 
 class StartCheck:
     """Checks the jobs of a snapshot against its own nodes, or against `nodes`. Each node counts, whatever its state."""
+
+    # The subjects of its reasons.
+    _no_candidate, _no_match = "no node", "no matching node"
 
     def __init__(self, cluster: ClusterState, nodes: Iterable[Node] | None = None) -> None:
         self._cluster = cluster
@@ -87,7 +91,7 @@ class StartCheck:
         """Return the nodes that could take one allocation of a task group if they were empty."""
         key = _demand_key(job, group)
         if key not in self._fitting:
-            self._fitting[key] = list(filter(_Demand(self._cluster, job, group).fits, self._nodes))
+            self._fitting[key] = list(filter(Demand(self._cluster, job, group).fits, self._nodes))
         return self._fitting[key]
 
     def obstacles(self, job: Job, group: JobGroup, count: int, likely: Sequence[Node] = ()) -> list[Obstacle]:
@@ -100,7 +104,7 @@ class StartCheck:
         key = _demand_key(job, group), wanted
         likely = [node for node in likely if node.ID in self._node_ids]
         if key not in self._placements:
-            self._placements[key] = self._placement_obstacle(_Demand(self._cluster, job, group), wanted, likely)
+            self._placements[key] = self._placement_obstacle(Demand(self._cluster, job, group), wanted, likely)
         found = dict.fromkeys([self._placements[key], *self._variable_obstacles(job, group)])
         return [self._masked(each) for each in found if each is not None]
 
@@ -113,11 +117,11 @@ class StartCheck:
 
     # -- nodes
 
-    def _nodes_to_check(self, demand: _Demand) -> Iterator[Node]:
+    def _nodes_to_check(self, demand: Demand) -> Iterator[Node]:
         """Yield the nodes that are worth a check. It is lazy, because most jobs fit on the nodes that they run on."""
         yield from self._classes.sample(demand.feasibility.job, demand.feasibility.constraints)
 
-    def _placement_obstacle(self, demand: _Demand, wanted: int, likely: Iterable[Node]) -> Obstacle | None:
+    def _placement_obstacle(self, demand: Demand, wanted: int, likely: Iterable[Node]) -> Obstacle | None:
         # For each distinct_hosts and distinct_property, its values on the nodes that fit.
         values: dict[Constraint, set[str | None]] = {each: set() for each in demand.distinct}
         room: dict[Constraint, int] = {}
@@ -128,32 +132,31 @@ class StartCheck:
             if min(room.values(), default=wanted) >= wanted:
                 return None
         if not room:
-            return self._no_node(demand)
+            return self._no_node(demand, list(self._nodes_to_check(demand)))
         tightest = min(room, key=lambda constraint: room[constraint])
         rule = tightest.operand if tightest.operand == "distinct_hosts" else f"{tightest.operand} {tightest.attribute}"
         reason = f"{rule} allows only {room[tightest]:,} of {wanted:,} allocations"
         return Obstacle(ObstacleKind.TOO_FEW, reason, f"more nodes for {rule}")
 
-    def _no_node(self, demand: _Demand) -> Obstacle:
+    def _no_node(self, demand: Demand, nodes: Sequence[Node]) -> Obstacle:
         """Name a need that no node meets, or else what the nodes lack that pass the most checks."""
-        nodes = list(self._nodes_to_check(demand))
         needs = sorted({next(demand.unmet(node)) for node in nodes})
         if not needs:
-            return Obstacle(ObstacleKind.NO_NODE, "there is no node", "a node")
+            return Obstacle(ObstacleKind.NO_NODE, f"there is {self._no_candidate}", "a node")
         last_check = needs[-1].check
         kind = ObstacleKind.TOO_LARGE if last_check == Check.RESOURCE else ObstacleKind.NO_NODE
         needs_of_closest = [need for need in needs if need.check == last_check]
         # A node stands for its class only in the constraints.
         for need in needs_of_closest if last_check == Check.CONSTRAINT else ():
             if all(need in demand.unmet(node) for node in nodes):
-                return Obstacle(kind, f"no node has {need.text}", need.text)
+                return Obstacle(kind, f"{self._no_candidate} has {need.text}", need.text)
         text = " and ".join(need.text for need in needs_of_closest)
         if last_check == Check.EQUIPMENT:
             closest = [node for node in nodes if next(demand.unmet(node)).check == last_check]
             job, group = demand.feasibility.job, demand.feasibility.group
             if reason := self._cluster.placement.unusable_volume(job, group, closest):
                 return Obstacle(kind, reason, text)
-        subject = "no node" if needs_of_closest == needs else "no matching node"
+        subject = self._no_candidate if needs_of_closest == needs else self._no_match
         verb = "has both" if len(needs_of_closest) == 2 else "has"
         return Obstacle(kind, f"{subject} {verb} {text}", text)
 
@@ -219,7 +222,7 @@ def _has_possible_writer(reader: Task, tasks: Sequence[Task]) -> bool:
 
 
 class _TaskDemand(msgspec.Struct, gc=False):
-    """The fields of a task that `_Demand` depends on."""
+    """The fields of a task that `Demand` depends on."""
 
     Driver: str = ""
     Constraints: msgspec.Raw = NIL
@@ -229,13 +232,13 @@ class _TaskDemand(msgspec.Struct, gc=False):
 
 
 def _demand_key(job: Job, group: JobGroup) -> bytes:
-    """Return a key that is quicker to compute than a `_Demand`. Groups with the same key fit on the same nodes."""
+    """Return a key that is quicker to compute than a `Demand`. Groups with the same key fit on the same nodes."""
     of_job = job.Namespace, job.NodePool, job.Datacenters, job.Constraints
     of_group = group.Constraints, group.Volumes, group.Networks, group.EphemeralDisk
     return msgspec.msgpack.encode((of_job, of_group, decoded(group.Tasks, list[_TaskDemand])))
 
 
-class _Demand:
+class Demand:
     """What one allocation of a task group needs of an empty node."""
 
     def __init__(self, cluster: ClusterState, job: Job, group: JobGroup) -> None:
