@@ -85,7 +85,10 @@ class ListWriter:
                 if all(action in numbers for action in actions):
                     line = line._replace(number=numbers[actions[0]])
                 rows.append(FollowUp(trail[actions[0]], line))
-            yield replace(finding, follow_ups=tuple(rows))
+            shown = {action for row in rows for entry in row.line.main_entries for action in entry.actions}
+            others = [action for action in trail if numbers.get(action) in finding.linked_findings]  # in its remarks
+            unlisted = len(finding.related.steps) + finding.related.left_out - len(shown.union(others))
+            yield replace(finding, follow_ups=tuple(rows), unlisted_steps=unlisted if rows else 0)
 
     def _rank_unmatched(self, objects: Sequence[Sequence[Action]]) -> Iterator[Line]:
         """Order the objects that no rule matches, so that a limit on the lines cuts automation and releases first."""

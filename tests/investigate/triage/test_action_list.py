@@ -341,3 +341,10 @@ def test_a_finding_has_a_token_only_if_nomad_recorded_it():
 
 def test_each_built_in_rule_has_a_title_that_takes_a_name():
     assert [rule.id for rule in load_rules() if not rule.named_title] == []
+
+
+@pytest.mark.parametrize(("priority", "is_routine"), [(50, True), (100, False)])
+def test_a_dispatch_with_a_new_priority_is_not_routine(priority, is_routine):
+    last = job("web/dispatch-9-0a1b2c3d", ParentID="web", Meta={}, Priority=priority)
+    found = snapkit.triage(*snapshots(job(), *map(dispatched, range(1, 5)), last))
+    assert sum(len(line.actions) for line in found.routine_lines) == 4 + is_routine
