@@ -74,12 +74,12 @@ BY_NOMAD = (
     Verb.LAUNCHED, Verb.ROLLED_BACK, Verb.COPIED, Verb.COLLECTED, Verb.REENCRYPTED, Verb.LOST_CONTACT,
     Verb.REGAINED_CONTACT,
 )  # fmt: skip
-#: Frequent actions, which only the history of an object lists.
+#: Frequent actions, which only the history of an object lists. See `Action.is_routine` for the exceptions.
 ROUTINE = (Verb.LAUNCHED, Verb.COLLECTED, Verb.REENCRYPTED, Verb.UNLOCKED, Verb.TOUCHED)
 #: Requests that only Nomad sends. They are actions only if the log does not show that Nomad signed them.
 _INTERNAL = (Verb.UPDATED, Verb.PLANNED)
 #: What users do, and so what a triage rule can match.
-BY_USERS = tuple(verb for verb in Verb if verb not in (*BY_NOMAD, *ROUTINE, *_INTERNAL))
+BY_USERS = tuple(verb for verb in Verb if verb not in (*BY_NOMAD, Verb.TOUCHED, *_INTERNAL))
 #: The verbs whose object stands in the middle.
 _SPLIT: dict[Phrase, str] = {Verb.MADE_ELIGIBLE: "made {} eligible", Verb.MADE_INELIGIBLE: "made {} ineligible"}
 

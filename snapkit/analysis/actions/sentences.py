@@ -41,6 +41,8 @@ _CLAUSES = {
 
 def action_clause(action: Action, tokens: Mapping[str, str]) -> str:
     """Return an action without a capital or a period: `version 4 of job shop/web was registered`."""
+    if action.phrase:
+        return f"somebody {action.phrase}"
     name = object_name(action, tokens)
     if action.action == Verb.REGISTERED and action.lost_versions:
         return f"{name} was changed in {range_of_versions(action)}"

@@ -31,8 +31,8 @@ def names_of_tokens(snapshots: Iterable[Snapshot], log: Log | None = None) -> di
 
 def summary(action: Action, tokens: Mapping[str, str]) -> str:
     """Return an action as a sentence without its subject: `created token svc-backup: management`."""
-    sentence = with_object(action.action, name_of(action, tokens))
-    if action.detail:
+    sentence = action.phrase or with_object(action.action, name_of(action, tokens))
+    if action.detail and not action.phrase:
         sentence += f": {action.detail}"
     if action.doubt:
         sentence += f" ({action.doubt})"
@@ -42,6 +42,8 @@ def summary(action: Action, tokens: Mapping[str, str]) -> str:
 def name_of(action: Action, tokens: Mapping[str, str], kind: str = "") -> str:
     """Return the name of an action's object: `policy anonymous`, `job shop/web`. `kind` replaces the noun."""
     key = key_text(action.key)
+    if action.phrase:
+        return action.phrase.partition(" ")[2]  # after its verb
     if not action.key:
         if action.table == "scheduler_config":
             return "the scheduler configuration"

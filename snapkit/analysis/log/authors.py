@@ -20,6 +20,7 @@ from snapkit._internal.raftlog.requests import RequestType, field_of, fields_of,
 from snapkit._internal.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, split_map, text_field
 from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit._internal.time_units import MINUTE
+from snapkit.analysis.log.write_verdicts import lock_of
 from snapkit.analysis.records.packed import REPLICATED, number
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
@@ -28,7 +29,7 @@ from snapkit.snapshot import Snapshot
 #: does not record it.
 Kind: TypeAlias = Literal["token", "task", "node", "server", "unknown"]
 
-#: The triggers of the evaluations in AllocUpdateDesiredTransition if a user stopped allocations.
+#: The triggers of the evaluations in AllocUpdateDesiredTransition if a user stopped allocations, or ran `job eval`.
 _USER_TRIGGERS = ("alloc-stop", "job-register")
 #: The first words of the description in DeploymentStatusUpdate if a user paused, resumed or failed a deployment.
 _USER_DESCRIPTIONS = ("Deployment is paused", "Deployment is running", "Deployment marked as failed")
@@ -177,17 +178,21 @@ class Authors:
 def _is_from_server(request: RequestType, fields: Mapping[str, Buffer]) -> bool:
     """Whether a server sent a request without a token by itself."""
     if request.name == "AllocUpdateDesiredTransition":
-        if not field_of(fields, "Allocs"):
-            return True  # It only creates an evaluation, as `job eval` does.
+        if not field_of(fields, "Evals"):
+            return True
         evals = (pick(item, {"TriggeredBy": None}) for item in split_list(fields.get("Evals", EMPTY_LIST)))
         return not any(text_field(each.get(b"TriggeredBy")) in _USER_TRIGGERS for each in evals)
     if request.name == "DeploymentStatusUpdate":
         update = pick(fields.get("DeploymentUpdate", EMPTY_MAP), {"StatusDescription": None})
         return not text_field(update.get(b"StatusDescription")).startswith(_USER_DESCRIPTIONS)
+    if request.name == "EvalDelete":
+        return not field_of(fields, "UserInitiated")
+    if request.name == "ServiceRegistrationDeleteByID":
+        return False  # A client sends its secret, also without ACLs.
     if request.sender == "nomad":
         return True
     if request.name == "VarApplyState" and field_of(fields, "Op") == "lock-release":
-        return True  # the lock has expired
+        return not lock_of(fields.get("Var"))  # A server releases an expired lock without its ID.
     # Requests from outside must specify a region. A server leaves it empty in its own requests.
     return "Region" in fields and not field_of(fields, "Region") and request.table not in REPLICATED
 

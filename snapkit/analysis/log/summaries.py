@@ -35,7 +35,7 @@ _ATTEMPTS: Mapping[Phrase, str] = {
 def describe_write(write: ObjectWrite, before: bytes | None, authors: Authors, mask: Mask) -> str:
     """Return a sentence without its subject, such as `registered shop/web, version 4: image 1.4.2 → 1.5.0`."""
     if not write.table:
-        return str(write.action)
+        return _describe_request(write)
     verb = _ATTEMPTS.get(write.attempt, write.action)
     sentence = mask_credentials(with_object(verb, _object_display_name(write, before, authors)), mask)
     if detail := write.detail + (write.message.shown(mask, MAX_MESSAGE_LENGTH) if write.message else ""):
@@ -47,6 +47,13 @@ def describe_write(write: ObjectWrite, before: bytes | None, authors: Authors, m
     if write.verdict.outcome == "undecidable":
         sentence += f" ({write.verdict.reason})"
     return sentence
+
+
+def _describe_request(write: ObjectWrite) -> str:
+    """Return the sentence for a request whose object is in no table."""
+    if write.verdict.outcome == "rejected":
+        return f"{write.action} {write.attempt.partition(' ')[2]}, {write.verdict.reason}"
+    return f"{write.phrase} ({write.verdict.reason})" if write.verdict.reason else write.phrase
 
 
 def write_text(row: LogWrite, authors: Authors, mask: Mask) -> tuple[str, list[str]]:

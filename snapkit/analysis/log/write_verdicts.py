@@ -3,11 +3,12 @@
 A server first appends a request to the log, and only then applies it to the state. That second step can reject it, and
 the log does not record the result. So each write is accepted, rejected, or undecidable.
 
-Source: Nomad's nomad/state/state_store.go and state_store_variables.go.
+Source: Nomad's nomad/state/state_store.go, state_store_node_pools.go and state_store_variables.go.
 """
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -16,7 +17,17 @@ from typing import Literal, NamedTuple, TypeAlias
 from snapkit._internal.raftlog.entries import Entry
 from snapkit._internal.raftlog.requests import field_of, fields_of, request_type_of
 from snapkit._internal.raftlog.verbs import Phrase, Verb
-from snapkit._internal.schema.codec import EMPTY_LIST, EMPTY_MAP, NIL, Buffer, pick, split_list, text_field
+from snapkit._internal.schema.codec import (
+    EMPTY_LIST,
+    EMPTY_MAP,
+    NIL,
+    Buffer,
+    is_map,
+    pick,
+    split_list,
+    text_field,
+    unpack,
+)
 from snapkit.analysis.records.packed import Key, index_of
 from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot
@@ -36,6 +47,12 @@ MISSING = WriteVerdict("rejected", "no effect because it did not exist")
 PERHAPS_MISSING = WriteVerdict("undecidable", "perhaps it did not exist")
 LOCKED = WriteVerdict("rejected", "rejected because it was locked")
 PERHAPS_LOCKED = WriteVerdict("undecidable", "perhaps rejected because it was locked")
+BUILT_IN = WriteVerdict("rejected", "rejected because it is built in")
+STALE = WriteVerdict("rejected", "rejected because its ModifyIndex did not match")
+PERHAPS_STALE = WriteVerdict("undecidable", "perhaps rejected because its ModifyIndex did not match")
+PERHAPS_IN_USE = WriteVerdict("undecidable", "perhaps rejected because it still had jobs or volumes")
+#: The tables whose requests are one transaction: if servers reject one of their objects, they write none.
+ALL_OR_NOTHING = ("namespaces", "node_pools")
 #: The tables for which a request to delete an object reaches the log even if there is no such object.
 UNCHECKED_DELETIONS = (
     "variables", "namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules",
@@ -49,16 +66,28 @@ class OutcomeEvidence:
     evaluations: set[str] = field(default_factory=set)  # the IDs of those that are known to have existed
     ever_locked: set[Key] = field(default_factory=set)  # the variables that a record or request shows with a lock
     pools_of_nodes: set[Key] = field(default_factory=set)  # the node pools that a node may have created
+    #: The indexes of the requests to delete each namespace.
+    namespace_deletions: dict[Key, list[int]] = field(default_factory=lambda: defaultdict(list))
+    #: The deletions of namespaces that replication has repeated. It deletes only what its region still has.
+    repeated_deletions: set[int] = field(default_factory=set)
 
     @classmethod
     def of(cls, entries: Iterable[Entry], snapshots: Sequence[Snapshot]) -> OutcomeEvidence:
         """Collect the evidence. A damaged entry is skipped, and is reported when it is listed."""
         evidence = cls()
+        deleted: dict[str, int] = {}  # the namespaces whose last request was a deletion, with its index
+        previous = 0
         for entry in entries:
-            request = request_type_of(entry)
-            if request is not None and request.name in ("EvalUpdate", "VarApplyState", "NodeRegister"):
-                with suppress(SnapshotError):
+            if entry.index != previous + 1:  # A missing entry or a restore may have created them again.
+                deleted.clear()
+            previous = entry.index
+            if (request := request_type_of(entry)) is None:
+                continue
+            with suppress(SnapshotError):
+                if request.name in ("EvalUpdate", "VarApplyState", "NodeRegister"):
                     evidence._add(request.name, fields_of(entry))
+                elif request.table == "namespaces":
+                    evidence._add_namespaces(entry.index, fields_of(entry), deleted)
         for snapshot in snapshots:
             evidence.evaluations.update(key[0] for key in snapshot.records("evals"))
             evidence.ever_locked.update(key for key, each in snapshot.records("variables").items() if lock_of(each))
@@ -73,6 +102,39 @@ class OutcomeEvidence:
             variable = fields.get("Var", EMPTY_MAP)
             if lock_of(variable) or field_of(fields, "Op") == "lock-release":
                 self.ever_locked.add((text_of(variable, "Namespace"), text_of(variable, "Path")))
+
+    def _add_namespaces(self, index: int, fields: Mapping[str, Buffer], deleted: dict[str, int]) -> None:
+        for item in split_list(fields.get("Namespaces", EMPTY_LIST)):
+            if is_map(memoryview(item)[0]):  # A deletion has only the name.
+                deleted.pop(text_of(item, "Name"), None)
+                continue
+            name = text_field(unpack(item))
+            if name in deleted and is_from_replication(fields):
+                self.repeated_deletions.add(deleted[name])
+            deleted[name] = index
+            self.namespace_deletions[name,].append(index)
+
+
+def is_from_replication(fields: Mapping[str, Buffer]) -> bool:
+    """Whether a leader copied a request from the authoritative region. It then skips the checks of the API."""
+    return "Region" in fields and not field_of(fields, "Region")
+
+
+def is_built_in(table: str, key: Key, action: Phrase) -> bool:
+    """Whether servers reject a write because of the name of its object. The namespace `default` can be changed."""
+    if table == "node_pools":
+        return key in (("all",), ("default",))
+    return (table, key, action) == ("namespaces", ("default",), Verb.DELETED)
+
+
+def joint_verdict(verdicts: Iterable[WriteVerdict]) -> WriteVerdict:
+    """Return the outcome that the objects of one transaction give each other."""
+    outcomes = {verdict.outcome for verdict in verdicts}
+    if "rejected" in outcomes:
+        return WriteVerdict("rejected", "rejected because of another object in the same request")
+    if "undecidable" in outcomes:
+        return WriteVerdict("undecidable", "perhaps rejected because of another object in the same request")
+    return ACCEPTED
 
 
 def text_of(record: Buffer, name: str) -> str:
@@ -103,7 +165,7 @@ class VariableState(NamedTuple):
 def variable_verdict(state: VariableState, action: Phrase, expected: int | None, lock: str) -> WriteVerdict:
     """Return the outcome of a write that has this check-and-set index and lock ID."""
     if expected is not None and state.modify_index not in (None, expected):
-        return WriteVerdict("rejected", "rejected because its ModifyIndex did not match")
+        return STALE
     if action in (Verb.DELETED, Verb.UNLOCKED) and state.modify_index == 0:
         return MISSING
     if action == Verb.UNLOCKED:
@@ -120,7 +182,7 @@ def variable_verdict(state: VariableState, action: Phrase, expected: int | None,
     if state.lock and state.lock != lock:
         return LOCKED
     if state.modify_index is None and expected is not None:
-        return WriteVerdict("undecidable", "perhaps rejected because its ModifyIndex did not match")
+        return PERHAPS_STALE
     if state.modify_index is None and action == Verb.DELETED:
         return PERHAPS_MISSING
     return ACCEPTED

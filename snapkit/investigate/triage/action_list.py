@@ -173,6 +173,8 @@ class ListWriter:
 
 def kind_of(action: Action) -> str:
     """Return the verb of an action with the noun of its object: `registered job`."""
+    if action.phrase:
+        return f"{action.action} {key_text(action.key)}"
     if not action.key and action.action in (Verb.FORCED, Verb.RESTORED):
         return f"{action.action} {name_of(action, {})}"
     return f"{action.action} {noun(action.table)}"

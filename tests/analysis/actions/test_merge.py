@@ -80,12 +80,14 @@ def test_the_end_of_a_lock_neither_hides_nor_repeats_the_write_before_it(sender)
     before = {"variables": [variable(5, b"old")]}
     after = {"variables": [variable(18, b"new", ModifyTime=14)]}
     locked = variable(5, b"new", Lock={"ID": "lock"})
+    is_user = sender is BY_ADMIN  # A server releases an expired lock without its ID.
     requests = {
         14: ("VarApplyState", BY_ADMIN | {"Op": "lock-acquire", "Var": locked}),
-        18: ("VarApplyState", sender | {"Op": "lock-release", "Var": locked}),
+        18: ("VarApplyState", sender | {"Op": "lock-release", "Var": locked if is_user else variable(5, b"new")}),
     }
-    assert merged(before, after, requests) == [("locked", 14, "admin")]
-    assert merged(before, after, requests, first=16) == [("changed", 18, "unknown")]
+    release = [("unlocked", 18, "admin")] if is_user else []
+    assert merged(before, after, requests) == [("locked", 14, "admin"), *release]
+    assert merged(before, after, requests, first=16) == [*release, ("changed", 18, "unknown")]
 
 
 def test_a_task_is_an_author():
