@@ -11,12 +11,12 @@ from snapkit._internal.urls import as_argument
 from snapkit.investigate.report.evidence_files import EvidenceFile
 from snapkit.investigate.report.facts import Incident, JobFacts
 from snapkit.investigate.report.later_lock_out import later_lock_out
+from snapkit.investigate.report.sections import NO_LIMIT
 from snapkit.investigate.report.ways_in import LockOut, differing_objects, other_ways_in
 from snapkit.investigate.triage.finding_links import exposure_lines
 
 MAX_OPEN = 5  # steps of a checklist before its fold
 MAX_NAMES = 4  # in one step
-NO_LIMIT = "--limit 0 (in Python: rows=None)"
 LOCK_OUT_COST = "A lock-out deletes all tokens, so logins, CI and backups stop."
 
 
