@@ -3,6 +3,7 @@
 import shutil
 import tarfile
 import threading
+from contextlib import suppress
 from http.server import HTTPServer, SimpleHTTPRequestHandler
 from pathlib import Path
 
@@ -46,16 +47,16 @@ def test_a_url_is_the_text_if_it_is_last_and_is_refused_if_it_is_first(source):
         slash = "/" if url.endswith(".snap") and Path(source).is_dir() else ""  # Without it, the word is the text.
         with pytest.raises(SnapshotError, match="put the text last"):
             split(url, *f"{source}{slash}".split())
-    for word in ("stratum",) if "://" in source else ("stratum", "web"):
+    assert split(*files, "stratum") == (files, "stratum")
+    for word in () if "://" in source else ("stratum", "web"):
         assert split(word, *files) == split(*files, word) == (files, word)
 
 
 @pytest.mark.parametrize(
     ("file", "text"),
     [
-        ("https://ours.invalid/latest", "web/sh"),
-        ("https://ours.invalid/latest", "web"),
-        ("https://ours.invalid/latest", URLS[0]),
+        ("https://ours.invalid/a.snap", "web/sh"),
+        ("https://ours.invalid/a.snap", URLS[0]),
         ("s3://ours/prod/", "other.snap"),
         ("https://ours.invalid/a.snap?key=1", "months"),
         ("s3://ours/a.snap.age", "server"),
@@ -76,10 +77,18 @@ def test_other_orders_are_refused(typed):
         split(*typed.replace("URL", URLS[0]).split())
 
 
-def test_a_word_before_a_url_is_the_text_unless_it_is_a_path():
-    assert split("stratum", "https://ours.invalid/latest") == (["https://ours.invalid/latest"], "stratum")
-    with pytest.raises(SnapshotError, match="put the text last"):
-        split("web", "s3://theirs/x")
+@pytest.mark.essential
+@pytest.mark.parametrize("typo", ["bakups", "bakups/", "bakups/*", "web"])
+def test_a_mistyped_directory_does_not_make_a_file_of_a_url(typo):
+    orders = [(url, typo) for url in [*URLS, "http://x.invalid:8080", "HTTP://x.invalid/*"]]
+    for words in orders + [(typo, url) for url in URLS + URLS_LIKE_BACKUPS]:
+        with suppress(SnapshotError):
+            assert split(*words)[0] == [typo]
+
+
+def test_the_address_of_the_cluster_is_a_file(monkeypatch):
+    monkeypatch.setenv("NOMAD_ADDR", address := "http://ours.invalid:4646")
+    assert split(address, "stratum") == split("stratum", address) == ([address], "stratum")
 
 
 def test_only_the_file_gets_a_request(monkeypatch):
@@ -97,7 +106,10 @@ def test_only_the_file_gets_a_request(monkeypatch):
             failed(run("search", f"{url}/x.sh", "a.snap"))
             assert "`snapkit search FILE TEXT`" in failed(run("grep", f"{url}/x.sh", "a.snap"))
             assert run("search", f"{url}/x.sh", "--log", "server").status == 1
-            assert run("search", f"{url}/latest", f"{url}/x.sh").status == 1
+            failed(run("search", f"{url}/x.sh", "bakups"))
+            failed(run("search", "bakups", f"{url}/x.sh"))
+            assert "download it first" in failed(run("search", f"{url}/latest", "stratum"))
+            assert run("search", f"{url}/a.snap?key=1", f"{url}/x.sh").status == 1
         finally:
             server.shutdown()
-    assert requested == {"/latest"}
+    assert requested == {"/a.snap?key=1"}
