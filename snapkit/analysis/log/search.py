@@ -45,7 +45,7 @@ def search_log(
                 variables.append(((entry.index,), variable))
         except RecordError as error:
             errors.append(error.at(f"entry {entry.index}").at(log.source))
-    keyrings = [*keyrings, *read_own_keystore(Path(log.source).parent), *_written_keyrings(entries)]
+    keyrings = [*keyrings, *keyrings_of(log)]
     in_items, undecrypted = search_variables(variables, VariableReader(log.snapshots, keyrings), queries, mask)
     for found, more in zip(hits, in_items, strict=True):
         found.extend(hit._replace(table=TABLE, path=f"Var.{hit.path}") for hit in more)
@@ -74,9 +74,10 @@ def _encrypted_variable(entry: Entry) -> Buffer | None:
     return variable
 
 
-def _written_keyrings(entries: Sequence[Entry]) -> Iterator[Keyring]:
-    """Yield the root keys that the log has written. No snapshot has a key that is newer than itself."""
-    for entry in entries:
+def keyrings_of(log: Log) -> Iterator[Keyring]:
+    """Yield the server's keystore, and the root keys in its log. No snapshot has a key that is newer than itself."""
+    yield from read_own_keystore(Path(log.source).parent)
+    for entry in log._entries.values():
         request = request_type_of(entry)
         if request is not None and request.name == "WrappedRootKeysUpsert":
             with suppress(SnapshotError):  # The variables that need this key are reported.

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 from itertools import chain
 
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit._internal.schema.codec import Buffer, pick
+from snapkit._internal.schema.codec import Buffer
+from snapkit.analysis.access.token_search import TokenSearch
 from snapkit.analysis.actions import Action
 from snapkit.analysis.indicators.definitions import HARD_EVIDENCE, Indicator, public
 from snapkit.analysis.indicators.job_contents import job_content, registry_of
@@ -22,8 +22,6 @@ from snapkit.investigate.triage.value_change_kinds import is_typo, without_numbe
 from snapkit.snapshot.ids import RUN, job_of_run
 
 MIN_COMPANY = 5  # characters; shorter company names resemble others by chance, as gcr.io does ghcr.io
-#: The middle of a token's secret, which is a UUID. A search for a hyphen is faster than one for a digit.
-_MIDDLE = re.compile(rb"-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-")
 #: What one job makes usual for all others. An ability does not, because most clusters have a job with each of them.
 _SHARED = ("host", "driver", "host-driver")
 _SOURCES = ("image", "artifact-host")
@@ -192,18 +190,10 @@ class NewContent:
 
     def accessors_in(self, table: str, record: bytes | None) -> list[str]:
         """Return the accessor IDs of the tokens whose secrets occur in a job or a variable."""
-        content = record or b""
-        if table == "variables":
-            content = "\n".join(self._cluster.items(record).values()).encode()
-        # A UUID has 8 digits before its middle, and 12 after it.
-        uuids = (content[match.start() - 8 : match.end() + 12] for match in _MIDDLE.finditer(content))
-        return sorted({self._secrets[secret] for secret in uuids if secret in self._secrets})
+        if record is None:
+            return []
+        return self._token_search.accessors_in(table, record) or []
 
     @cached_property
-    def _secrets(self) -> Mapping[bytes, str]:
-        """The accessor ID of each token by its secret."""
-        secrets = {}
-        for (accessor,), record in self._cluster.newest("acl_tokens").items():
-            if isinstance(secret := pick(record, {"SecretID": None}).get(b"SecretID"), bytes):
-                secrets[secret] = str(accessor)
-        return secrets
+    def _token_search(self) -> TokenSearch:
+        return TokenSearch(self._cluster.newest("acl_tokens").values(), self._cluster.series.variables)

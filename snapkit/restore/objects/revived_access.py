@@ -6,7 +6,7 @@ import os
 from collections.abc import Sequence
 
 from snapkit._internal.schema.credentials import names_credential
-from snapkit.analysis.access.rotation import text_fields
+from snapkit.analysis.access.job_fields import text_fields
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore.objects.recovery_result import Step

@@ -5,7 +5,9 @@ import re
 import pytest
 
 import snapkit
-from snapkit.analysis.access.rotation import _root_keys, delete_command, unseen_jobs
+from snapkit.analysis.access.job_fields import JobFields
+from snapkit.analysis.access.rotation import delete_command
+from snapkit.analysis.access.secret_history import SecretHistory
 from tests.conftest import DATA, path_of
 from tests.histories.operations import PUBLIC_KEY
 from tests.investigate.triage.builders import env, gone, job, policy, put, role, snapshots, template, token, variable
@@ -123,18 +125,18 @@ def test_a_name_that_can_not_be_shown_gets_no_command():
     ("folder", "options"), [("v1.4.14", "-full"), ("v1.8.4", "-full -now"), ("v2.0.5", "-full -now")]
 )
 def test_the_key_is_rotated_with_the_options_of_its_release(folder, options):
-    with snapkit.open(path_of(f"{folder}/monday")) as snapshot:
-        commands = [key.command for key in _root_keys(snapshot, "")]
-    assert commands == [f"nomad operator root keyring rotate {options}"]
+    listed = snapkit.rotation_list(path_of(f"{folder}/monday"))
+    assert list(listed["Command"][listed["Kind"] == "root key"]) == [f"nomad operator root keyring rotate {options}"]
 
 
 def test_a_job_is_decoded_once_although_its_status_and_the_order_of_its_maps_differ():
     writes = [env(A="1", B="2"), env(B="2", A="1"), env(A="1", B="3")]
-    seen, counts = set(), []
+    fields, counts = JobFields(SecretHistory([], None).search), []
     for write, status in zip(writes, ("pending", "running", "running"), strict=True):
         [archive] = snapshots(write._replace(record=write.record | {"Status": status}))
         with snapkit.open(archive) as snapshot:
-            counts.append([key for key, _ in unseen_jobs(snapshot, seen)].count(("default", "web")))
+            added = [fields.add(*version) for version in SecretHistory([snapshot], None).records("jobs")]
+            counts.append(added.count(("default", "web")))
     assert counts == [1, 0, 1]
 
 

@@ -6,7 +6,7 @@ A secret may have existed only between two of them. No unreadable backup may del
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.display.text import counted
@@ -17,6 +17,7 @@ from snapkit.investigate.triage.leak_review.rotation_list import Rotation, plan_
 from snapkit.runbooks.engine.skipped_backups import SkippedBackup, of_nomad
 from snapkit.runbooks.runbook import Runbook
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.keyring import read_keystore
 from snapkit.snapshot.series import SeriesOpener
 
 MAX_REASONS = 3  # in the warning about unread backups
@@ -81,10 +82,13 @@ class BackupsSinceBaseline:
 
     def plan_rotation(self, states: Sequence[Snapshot], accessor: str | None) -> Rotation:
         """Return what to do about the leak of a token. `states` has that token, and ends with the live state."""
+        keyrings = []
+        with suppress(SnapshotError):  # The list names the variables that it can't decrypt.
+            keyrings = read_keystore(self._run.keystore)
 
         def plan(*backups: Snapshot) -> Rotation:
             series = series_of([*backups, *states], notes_left_out=False)
-            return plan_rotation(series, accessor, self._run.now)
+            return plan_rotation(series, accessor, self._run.now, keyrings)
 
         try:
             return plan(*self._opened)

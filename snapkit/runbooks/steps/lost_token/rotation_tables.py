@@ -11,7 +11,7 @@ from string import ascii_lowercase
 from snapkit._internal.display.text import capitalized, counted, listed
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.investigate.triage.leak_review.lock_out_rows import RotationRow
-from snapkit.runbooks.steps.lost_token.lock_out_step import LIST
+from snapkit.runbooks.steps.lost_token.lock_out_step import LIST, MAX_NAMES
 from snapkit.runbooks.verdict import Detail, Table
 
 
@@ -23,7 +23,19 @@ def rotation_tasks(rows: Sequence[RotationRow]) -> list[str]:
         tasks.append(f"Review {_describe_counts(to_review)}, because each can be a way back in: {names}.")
     if to_rotate := [row for row in rows if row.step == "rotate"]:
         tasks.append(f'Rotate {_describe_counts(to_rotate)}. The step "{LIST}" has the order, and says how.')
+    for row in rows:
+        if (row.step, row.kind) == ("check", "variable"):
+            tasks.append(f"Look for the secrets of tokens in the {row.name} that snapkit could not decrypt.")
     return tasks
+
+
+def describe_further_tokens(tokens: Sequence[tuple[str, str]]) -> tuple[str, list[Table]]:
+    """Return a sentence that names the tokens which the leaked one led to, and a table that says how."""
+    if not tokens:
+        return "", []
+    names = listed([f'"{name}"' for name, _ in tokens], MAX_NAMES)
+    sentence = f"The leaked token led to {counted(len(tokens), 'other token')}: {names}. "
+    return sentence, [Table("Tokens that the leaked token led to", ("Name", "Reason"), tokens)]
 
 
 def _describe_counts(rows: Sequence[RotationRow]) -> str:
