@@ -66,7 +66,7 @@ class Fault(NamedTuple):
     blockers: tuple[str, ...] = ()
     exit_code: str = ""  # of the kind EXITED, as Nomad recorded it. Empty if a signal ended the process
     lacked_servers: bool = False  # of the kind TEMPLATE: whether the client got no answer from the servers
-    lacks_evaluation: bool = False  # whether Nomad has work to do for the job, and no evaluation that asks for it
+    lacks_evaluation: bool = False  # whether Nomad could place an allocation, but no evaluation asks for that
     has_full_detail: bool = False  # whether `detail` has all facts of `summary`, and so can replace it
     predicate: str = ""  # continues `Task "web"`. `located()` knows the task, and writes `detail` from it
 
