@@ -64,7 +64,7 @@ def _skipped_node_slots(
     if count <= 0:
         return []
     due = cluster.due_evals(job.key)
-    if due and cluster.longest_wait(due) <= SLOW:
+    if due and not cluster.is_paused and cluster.longest_wait(due) <= SLOW:
         return []
     names = [node.Name for node in nodes]
     summary = f"no allocation on {name_or_count(names, 'node')}"

@@ -93,6 +93,7 @@ SYSTEM = {"jobs": [job(Type="system")], "allocs": [alloc()]}
 
 def test_a_new_node_may_wait_for_its_evaluation_but_not_for_ever():
     assert judged(**SYSTEM, evals=[PENDING]) == COMPLETE
+    assert judged(**SYSTEM, evals=[PENDING], scheduler_config=[{"PauseEvalBroker": True}])[0] == "degraded"
     assert judged(**SYSTEM, evals=[OLD_PENDING]) == ("degraded", f"{SKIPPED[1]}; an evaluation is pending")
 
 
