@@ -30,6 +30,16 @@ def run_all_when_rendered(page: Page) -> None:
     start_run_all(page)
 
 
+def add_parameters(page: Page, line: str) -> None:
+    page.evaluate(
+        """added => {
+            const cell = window.jupyterapp.shell.currentWidget.content.widgets[1].model.sharedModel
+            cell.setSource(cell.getSource() + added)
+        }""",
+        f"\n{line}",
+    )
+
+
 def saved(page: Page) -> str:
     return json.dumps(page.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.toJSON()"))
 
@@ -121,13 +131,7 @@ def test_a_skipped_cell_is_on_the_screen_before_a_write(lab: Lab, browser: objec
             run_all_when_rendered(page)
             expect(page.locator(PANEL).get_by_text("ACTION NEEDED").first).to_be_in_viewport()
             wait_until_idle(page)
-            page.evaluate(
-                """added => {
-                    const cell = window.jupyterapp.shell.currentWidget.content.widgets[1].model.sharedModel
-                    cell.setSource(cell.getSource() + added)
-                }""",
-                "\naddress, objects = 'http://127.0.0.1:1', ['jobs/payments/*']",
-            )
+            add_parameters(page, "address, objects = 'http://127.0.0.1:1', ['jobs/payments/*']")
             for number in (1, 4, 6, 8, 10, 12):  # Cell 2 would read the new address.
                 run_cell(page, number)
             prompt = page.locator(".jp-Stdin")
@@ -139,3 +143,29 @@ def test_a_skipped_cell_is_on_the_screen_before_a_write(lab: Lab, browser: objec
                 assert "payments" not in live.jobs.index.get_level_values("Namespace")
             prompt.locator("input").press("Enter")
             wait_until_idle(page)
+
+
+def test_the_summary_after_other_objects_and_some_cells(lab: Lab, browser: object) -> None:
+    def output(page: Page, number: int) -> str:
+        cells = json.loads(saved(page))["cells"]
+        return "".join("".join(each.get("data", {}).get("text/plain", "")) for each in cells[number]["outputs"])
+
+    def rerun(page: Page, objects: list[str], *numbers: int) -> None:
+        add_parameters(page, f"objects = {objects!r}")
+        for number in (1, *numbers):
+            page.evaluate("n => { window.jupyterapp.shell.currentWidget.content.activeCellIndex = n }", number)
+            page.evaluate("() => window.jupyterapp.commands.execute('notebook:run-cell').then(() => null)")
+
+    choose, missing, plan, recover, check, wait, summary = range(6, 19, 2)
+    with lab.page(browser, copy_of(lab, "recover-objects", "rerun", "", with_extension=True)) as page:
+        run_all_when_rendered(page)
+        expect(page.locator(PANEL).get_by_text("The practice run is complete.", exact=True)).to_be_in_viewport()
+        rerun(page, ["jobs/shop/web"], plan, summary)
+        assert "3 steps must be repeated" in output(page, summary)
+        rerun(page, ["jobs/shop/web"], recover, check, wait, summary)
+        assert ("1 of 1" in output(page, summary), "still deleted" in output(page, summary)) == (True, False)
+        rerun(page, ["jobs/payments/payments"], choose, missing, plan, recover, check, wait, summary)
+        assert "1 object deleted and 0 changed" in output(page, missing)
+        assert "1 object: 1 written" in output(page, recover)
+        expect(page.locator(PANEL).get_by_text("The practice run is complete.", exact=True)).to_be_attached()
+        picture(page, "summary-after-rerun")

@@ -2,37 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
-import nbformat
-import pandas as pd
 import pytest
 
 import snapkit
 from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import CONFIRM, THURSDAY
-from tests.runbooks.running import RUNBOOKS
+from tests.runbooks.running import Notebook
 
 pytestmark = pytest.mark.essential
 DB = "variables/default/db"
-
-
-class Notebook:
-    """The cells of a runbook, of which a person runs some. Each prompt is declined."""
-
-    def __init__(self, name, **parameters):
-        cells = nbformat.read(RUNBOOKS / f"{name}.ipynb", 4).cells
-        first, *self.cells = [cell.source for cell in cells if "outputs" in cell]
-        self.variables = {"Path": Path, "pd": pd}
-        exec(first, self.variables)
-        self.variables.update(parameters)
-
-    def run_until(self, text):
-        for cell in self.cells[: next(number for number, cell in enumerate(self.cells) if text in cell)]:
-            self.run(cell)
-
-    def run(self, code):
-        exec(code, self.variables)
 
 
 @pytest.fixture

@@ -8,18 +8,21 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.model.acl import Role
 from snapkit._internal.model.decoding import decoded
 from snapkit._internal.progress import phase
+from snapkit._internal.schema.codec import Buffer
 from snapkit.analysis.records.changed_fields import changes_of
 from snapkit.analysis.records.field_diff import certainly_equal
+from snapkit.analysis.records.packed import json_of
 from snapkit.archive import describe
 from snapkit.archive.io.age_encryption import Identity
 from snapkit.errors import SnapshotError
+from snapkit.restore.objects.api_objects import job_body
 from snapkit.restore.objects.selection import TABLES, TableAndKey, finished_jobs, meanings, parse, selected_in
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.keyring import VariableReader
@@ -56,6 +59,13 @@ class OtherBackups:
             sentences.append(f"The search ends after {MAX_SEARCHED} backups, so it left out {rest}.")
         return " ".join(sentences)
 
+    def without_live(self, live: Collection[tuple[str, ...]]) -> OtherBackups:
+        """Return a copy without the further objects that a cluster has. `live` has keys from `named_key()`."""
+        names = set(map(key_text, live))
+        further = {file: [name for name in found if name not in names] for file, found in self.further.items()}
+        further = {file: found for file, found in further.items() if found}
+        return replace(self, further=further, versions=dict(self.versions))
+
     def notes(self, advice: str) -> list[str]:
         """Return the result in a few lines. Empty if all backups were read, and none has anything else."""
         found = [(file, "also has", names) for file, names in self.further.items()]
@@ -89,11 +99,7 @@ class PassedOver:
 
 
 def search_other_backups(
-    chosen: Snapshot,
-    files: Sequence[str],
-    objects: Sequence[TableAndKey],
-    identity: Identity | None,
-    live: Collection[tuple[str, ...]] = (),
+    chosen: Snapshot, files: Sequence[str], objects: Sequence[TableAndKey], identity: Identity | None
 ) -> OtherBackups:
     """Compare the selected objects of a backup with those of others, which are opened one at a time.
 
@@ -102,14 +108,13 @@ def search_other_backups(
         files: The other backups of its cluster, the newest first.
         objects: Names and patterns.
         identity: The age identity that decrypts the backups.
-        live: The objects that are known to exist in the cluster, as `named_key()` returns them.
     """
     searched = files[:MAX_SEARCHED]
     result = OtherBackups(not_searched=len(files) - len(searched))
     if not searched:
         return result
     saved = _selected_versions(chosen, objects)
-    known = {*saved, *finished_jobs(chosen), *live}
+    known = {*saved, *finished_jobs(chosen)}
     for keys in (meanings(chosen, parse(selector)) for selector in objects):
         if len(keys) > 1:  # The name selects none of them, so an older backup is no remedy.
             saved = {key: version for key, version in saved.items() if key not in keys}
@@ -151,10 +156,17 @@ def _selected_versions(snapshot: Snapshot, objects: Sequence[TableAndKey]) -> di
     variables = VariableReader([snapshot])
     versions = {}
     for key in selected:
-        record = bytes(records[key[0]][key[1:]])
-        items = variables.items(record) if key[0] == "variables" else None
-        versions[named_key(snapshot, key)] = _Version(record, items)
+        versions[named_key(snapshot, key)] = _read_version(key, records[key[0]][key[1:]], variables)
     return versions
+
+
+def _read_version(key: tuple[str, ...], record: Buffer, variables: VariableReader) -> _Version:
+    return _Version(bytes(record), variables.items(record) if key[0] == "variables" else None)
+
+
+def has_other_content(key: tuple[str, ...], one: Buffer, other: Buffer, variables: VariableReader) -> bool:
+    """Whether two records of an object differ in what users set."""
+    return _versions_differ(key, _read_version(key, one, variables), _read_version(key, other, variables))
 
 
 def _versions_differ(key: tuple[str, ...], one: _Version, other: _Version) -> bool:
@@ -163,4 +175,9 @@ def _versions_differ(key: tuple[str, ...], one: _Version, other: _Version) -> bo
         return one.items != other.items
     if certainly_equal(one.record, other.record):
         return False
-    return key[0] == "variables" or bool(changes_of(key[0], one.record, other.record))
+    if key[0] == "variables":
+        return True
+    if not changes_of(key[0], one.record, other.record):
+        return False
+    # A job that is registered after a purge gets new IDs for its scaling policies, which no recovery sends.
+    return key[0] != "jobs" or job_body(json_of("jobs", one.record)) != job_body(json_of("jobs", other.record))
