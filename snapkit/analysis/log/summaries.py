@@ -52,7 +52,7 @@ def describe_write(write: ObjectWrite, before: bytes | None, authors: Authors, m
 def _describe_request(write: ObjectWrite) -> str:
     """Return the sentence for a request whose object is in no table."""
     if write.verdict.outcome == "rejected":
-        return f"{write.action} {write.attempt.partition(' ')[2]}, {write.verdict.reason}"
+        return f"{write.action} {str(write.attempt).partition(' ')[2]}, {write.verdict.reason}"
     return f"{write.phrase} ({write.verdict.reason})" if write.verdict.reason else write.phrase
 
 

@@ -297,7 +297,7 @@ def test_the_command_advises_the_log_only_if_there_are_tokens(tmp_path, has_acls
 
 def test_the_next_step_for_a_variable_names_its_namespace():
     [finding] = triage(variable(url="a b"), variable(url="a b")).finding_list
-    assert finding.advice.endswith("--can write --namespace default --path app/db")
+    assert finding.advice.startswith("snapkit history variables/default/app/db ")
 
 
 # -- start and end
