@@ -33,7 +33,7 @@ class Version(NamedTuple):
     table: str
     key: Key
     record: Buffer | None  # None if the object was deleted, and `EMPTY_MAP` if this version's content is unknown
-    index: int = 0
+    raft_index: int = 0
     time: int | None = None  # in Unix nanoseconds
     may_hide_others: bool = False  # whether it may have replaced versions that no snapshot and no log has
 
@@ -71,7 +71,9 @@ class SecretHistory:
             index = last.meta.index or 0
             for table in tables:
                 records.update(last.records(table))
-        records.update((each.key, each.record) for each in self.writes if each.table in tables and each.index > index)
+        records.update(
+            (each.key, each.record) for each in self.writes if each.table in tables and each.raft_index > index
+        )
         return {key: record for key, record in records.items() if record is not None}
 
     @cached_property
@@ -86,7 +88,7 @@ class SecretHistory:
     def moments(self) -> Iterator[Moment]:
         """Yield the writes and the snapshots, in order."""
         writes, discarded = deque(self.writes), deque(self.discarded)
-        logged_indexes = {write.index for write in self.writes}
+        logged_indexes = {write.raft_index for write in self.writes}
         previous = None
         for snapshot in self.snapshots:
             if discarded and _time_of(discarded[0]) < _time_of(snapshot):
@@ -94,10 +96,12 @@ class SecretHistory:
                     yield _state_moment(discarded.popleft())
                 yield Moment((), None, is_whole_state=True) if previous is None else _state_moment(previous)
             versions = list(_versions_in(snapshot))
-            between = [each for each in self._inferred_writes(previous, versions) if each.index not in logged_indexes]
-            while writes and writes[0].index <= (snapshot.meta.index or 0):
+            between = [
+                each for each in self._inferred_writes(previous, versions) if each.raft_index not in logged_indexes
+            ]
+            while writes and writes[0].raft_index <= (snapshot.meta.index or 0):
                 between.append(writes.popleft())
-            yield from (Moment([each], each.time) for each in sorted(between, key=attrgetter("index")))
+            yield from (Moment([each], each.time) for each in sorted(between, key=attrgetter("raft_index")))
             yield _state_moment(snapshot, versions)
             previous = snapshot
         yield from (Moment([each], each.time) for each in writes)
@@ -121,9 +125,9 @@ class SecretHistory:
             version = version._replace(may_hide_others=previous is not None and created < written and not is_logged)
             if since < created < written:
                 first = record if version.table in ACL_TABLES else EMPTY_MAP
-                yield version._replace(record=first, index=created, time=time_of(times, "CreateTime"))
+                yield version._replace(record=first, raft_index=created, time=time_of(times, "CreateTime"))
             time = time_of(times, "SubmitTime") or time_of(times, "ModifyTime") or time_of(times, "CreateTime")
-            yield version._replace(index=written, time=time)
+            yield version._replace(raft_index=written, time=time)
 
 
 def _time_of(snapshot: Snapshot) -> int:

@@ -22,7 +22,7 @@ def secret_history(series: Series, keyrings: Sequence[Keyring] = ()) -> SecretHi
     mask = mask_of(states, reveal=False)
     if log is None:
         return SecretHistory(states, mask, series.left_out, keyrings=keyrings)
-    writes = sorted(_logged_versions(log), key=attrgetter("index"))
+    writes = sorted(_logged_versions(log), key=attrgetter("raft_index"))
     first = max((gap[1] + 1 for gap in log.gaps if gap not in log._restores), default=log.first)
     return SecretHistory(
         states, mask, series.left_out, writes, range(first, log.last + 1), [*keyrings, *keyrings_of(log)]
