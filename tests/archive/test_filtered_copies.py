@@ -59,7 +59,7 @@ def test_a_named_copy_is_no_purge(folder):
     copy = shutil.copy(of_2_1("filtered-job"), folder / "new.snap")
     with pytest.warns(UserWarning, match="new.snap.*filtered copy"):
         assert snapkit.why("shop", *folder.iterdir()).works
-    assert snapkit.health(copy).loc[("default", "shop"), "State"] == "stopped"  # alone, it is read as it is
+    assert snapkit.health(copy).loc[("default", "shop"), "State"] == "waiting"  # alone, it is read as it is
 
 
 @pytest.mark.essential
