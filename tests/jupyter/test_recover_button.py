@@ -1,77 +1,370 @@
-"""The button Recover shows each note and warning that `snapkit recover --to` prints."""
+"""A button acts on what its row shows, and a second click does nothing.
 
+Each version of the job, the policy and the variable `web` has a word that names it, such as `mark-good`.
+"""
+
+import re
+import shutil
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import snapkit
-from snapkit.jupyter.recover_button import StoredObject, recovered_files, recovery_form
+from snapkit import training
+from snapkit._internal.schema.codec import pack, unpack
+from snapkit.jupyter import wizard as wizard_module
+from snapkit.jupyter.changes_browser import BACKWARDS, NO_VERSION
+from snapkit.jupyter.recover_button import version_before
 from tests._internal.raftlog.disks import unpacked
-from tests.cli import run
-from tests.conftest import ROOT
-from tests.jupyter.controls import text_of
-from tests.restore.accidents import live
+from tests.conftest import path_of
+from tests.jupyter.controls import control, select, text_of
+from tests.support import agents, damage
 
 pytest.importorskip("ipywidgets")
-pytestmark = pytest.mark.filterwarnings("ignore::snapkit._internal.source_notes.SeriesWarning")
 
-THURSDAY = ROOT / "data/nightly/intrusion/thursday.snap"
-VARIABLE = ("variables", ("payments", "psp/credentials"))
+TABLES = ("jobs", "acl_policies", "variables")
 
 
 @pytest.fixture(autouse=True)
-def _in_empty_directory(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def _in_a_new_directory(tmp_path, monkeypatch):
+    (tmp_path / "work").mkdir()
+    monkeypatch.chdir(tmp_path / "work")
 
 
-def redacted():
-    run("redact", THURSDAY, "<b>copy.snap")
-    return "<b>copy.snap"
+def write_job(client, word):
+    task = {"Name": "app", "Driver": "docker", "Config": {"image": f"example/web:mark-{word}"}}
+    job = {"ID": "web", "Name": "web", "Datacenters": ["dc1"], "TaskGroups": [{"Name": "main", "Tasks": [task]}]}
+    client.put("/v1/jobs", {"Job": job, "Submission": {"Source": f"# mark-{word}\n", "Format": "hcl2"}})
 
 
-def salvaged():
-    content = THURSDAY.read_bytes()
-    Path("cut.snap").write_bytes(content[: len(content) * 9 // 10])
-    run("verify", "cut.snap", "--salvage", "saved.snap")
-    return "saved.snap"
+def write_all(client, word):
+    write_job(client, word)
+    client.put("/v1/acl/policy/web", {"Name": "web", "Rules": f'namespace "mark-{word}" {{ policy = "read" }}'})
+    client.put("/v1/var/web", {"Items": {"mode": f"mark-{word}"}})
 
 
-def data_directory():
-    return str(unpacked("1.11.3", Path("disk").absolute()))
+def delete_all(client):
+    client.delete("/v1/job/web", purge="true")
+    client.delete("/v1/acl/policy/web")
+    client.delete("/v1/var/web")
 
 
-def shown_by_button(file, table, key):
-    with snapkit.open(file) as snapshot:
-        return text_of(recovered_files(StoredObject(snapshot, table, key)))
+def stage(client, folder):
+    """Save a series with changes, a deletion, a re-creation and a restore. Return its files."""
+    folder.mkdir()
+    files = []
+
+    def save():
+        files.append(folder / f"{len(files)}.snap")
+        client.save(files[-1])
+
+    save()
+    for word in ("first", "good"):
+        write_all(client, word)
+        save()
+    delete_all(client)
+    save()
+    write_all(client, "again")
+    save()
+    write_job(client, "middle")  # No snapshot has it as the current version.
+    write_all(client, "late")
+    save()
+    delete_all(client)
+    write_all(client, "replaced")
+    save()
+    client.restore(files[1])
+    agents.until(lambda: client.get("/v1/var/web").value["Items"] == {"mode": "mark-first"})
+    save()
+    agents.until(lambda: write_all(client, "last") is None)
+    save()
+    return files
 
 
-@pytest.mark.essential(cases=1)
-@pytest.mark.parametrize(
-    ("source", "words"), [(redacted, "are made up"), (salvaged, "salvaged copy"), (data_directory, "Raft log")]
-)
-def test_the_files_come_with_each_note_of_the_command(source, words):
-    file = source()
-    with snapkit.open(file) as snapshot:
-        key = min(snapshot.records("jobs"))
-    printed = run("recover", file, "/".join(["jobs", *key]), "--to", "files").err
-    notes = [line.split(": ", 2)[2] for line in printed.splitlines()]
-    above_result = shown_by_button(file, "jobs", key).partition("Wrote ")[0]
-    assert words in printed
-    assert [note for note in notes if note not in above_result] == []
+@pytest.fixture(scope="module")
+def series(tmp_path_factory):
+    with snapkit.serve(path_of("v2.0.5/monday")) as cluster:
+        return stage(snapkit.Client(cluster.address, token=cluster.token), tmp_path_factory.mktemp("web") / "backups")
+
+
+def marks(text):
+    return re.findall(r"mark-(\w+)", text)
+
+
+def select_web(browser, table, view="objects", text=""):
+    """Select the last row about an object `web` that has a text."""
+    browser.view.value = view
+    rows = browser.grid.frame.astype(str).to_numpy().tolist()
+    about_it = [n for n, (name, key) in enumerate(browser._rows.objects) if name == table and is_web(key)]
+    select(browser, [n for n in about_it if text in " ".join(map(str, rows[n]))][-1])
+
+
+def is_web(key):
+    return key in (("web",), ("default", "web"))
+
+
+def recover_to_files(browser):
+    """Click Recover, and return the words in all written files."""
+    shutil.rmtree("recovered", ignore_errors=True)
+    browser._recover_button.click()
+    return set(marks("".join(file.read_text() for file in Path("recovered").glob("*"))))
+
+
+def shown_as_before(browser):
+    """Return the word on the left of the selected row's change, or that of its deleted object. Empty for a new one."""
+    details = text_of(browser.detail)
+    changed = re.search(r"mark-(\w+)(\" { policy = \"read\" })? →", details)
+    if changed:
+        return {changed[1]}
+    return set(marks(details)[:1]) if re.search("purged|deleted|removed", details) else set()
+
+
+def check_every_row(browser):
+    """Compare what Recover writes with what each row shows. Return the words that it wrote, by table."""
+    written = {table: set() for table in TABLES}
+    for view in {"actions", "objects"} & set(dict(browser.view.options).values()):
+        browser.view.value = view
+        for position, (table, key) in enumerate(browser._rows.objects):
+            if table not in TABLES or not is_web(key):
+                continue
+            select(browser, position)
+            words = recover_to_files(browser)
+            if table != "variables" or view == "actions":  # The other view has only their encrypted items.
+                assert words == shown_as_before(browser), text_of(browser.detail)
+            assert (NO_VERSION in browser.detail.value) == (not words)
+            written[table] |= words
+    return written
+
+
+def check_series(files):
+    written = check_every_row(snapkit.browse(*files, reveal=True))
+    in_snapshots = {"first", "good", "again", "late", "replaced"}
+    assert written["jobs"] >= {*in_snapshots, "middle"} - {"replaced"}
+    assert written["acl_policies"] == written["variables"] == in_snapshots
+    for before, after, word in ((2, 4, "good"), (5, 7, "late"), (1, 8, "first")):
+        assert check_every_row(snapkit.browse(files[before], files[after], reveal=True))["acl_policies"] == {word}
 
 
 @pytest.mark.essential
-def test_only_an_original_comes_with_the_advice_to_replace_a_variable():
-    original = shown_by_button(THURSDAY, *VARIABLE)
-    assert (original.startswith("Wrote "), "-force" in original) == (True, True)
-    assert "-force" not in shown_by_button(redacted(), *VARIABLE)
+def test_recover_writes_what_each_row_shows_as_before(series):
+    check_series(series)
 
 
-def test_a_warning_about_the_written_files_is_shown(monkeypatch):
-    monkeypatch.setattr("snapkit._internal.file_privacy.mode_if_shared", lambda _: 0o644)
-    assert "is readable by other users" in shown_by_button(THURSDAY, *VARIABLE)
+@pytest.mark.nomad
+def test_the_same_holds_on_real_nomad(tmp_path):
+    with agents.servers(tmp_path, 1) as (server,):
+        token = agents.bootstrap(server.address)
+        agents.wait_for_key(server.address, token)
+        files = stage(snapkit.Client(server.address, token=token), tmp_path / "backups")
+    check_series(files)
 
 
-def test_the_form_for_a_cluster_keeps_the_note_on_a_copy():
-    with live(THURSDAY) as client, snapkit.open(redacted()) as copy:
-        assert "are made up" in text_of(recovery_form(StoredObject(copy, *VARIABLE), client, "12345678", list))
+def test_a_finding_recovers_the_purged_job_and_not_its_replacement(series):
+    browser = snapkit.browse(*series[2:5])
+    select_web(browser, "jobs", "first", "purged")
+    assert recover_to_files(browser) == {"good"}
+    with snapkit.open(series[2]) as source:
+        assert f"from {series[2]} (taken {source.meta.taken:%Y-%m-%d %H:%M:%S} UTC)" in text_of(browser.object)
+
+
+def test_the_case_cites_the_two_snapshots_of_the_row(series):
+    browser = snapkit.browse(*series[:4], case="case.jsonl")
+    select_web(browser, "acl_policies", "actions", "changed")
+    browser.add_button.click()
+    [entry] = browser.case.entries
+    assert [file["source"] for file in entry["snapshots"]] == [str(series[1]), str(series[2])]
+
+
+def test_two_snapshots_of_one_name_are_told_apart(series):
+    morning = snapkit.open(shutil.copy(series[1], "fetched.snap"))
+    evening = snapkit.open(shutil.copy(series[2], "fetched.snap"))
+    browser = snapkit.browse(morning, evening)
+    for view in ("objects", "actions"):
+        select_web(browser, "acl_policies", view)
+        assert recover_to_files(browser) == {"first"}
+
+
+def test_a_comparison_that_goes_back_in_time_says_which_side_is_recovered(series):
+    browser = snapkit.browse(series[2], series[1])
+    select_web(browser, "acl_policies")
+    assert BACKWARDS in browser.detail.value
+    assert recover_to_files(browser) == {"first"}
+
+
+def test_a_file_that_was_replaced_since_the_comparison_is_refused(series):
+    changes = snapkit.compare(shutil.copy(series[1], "latest.snap"), series[4])
+    shutil.copy(series[2], "latest.snap")
+    browser = snapkit.browse(changes)
+    select_web(browser, "acl_policies")
+    assert recover_to_files(browser) == set()
+    assert "has changed since it was compared" in text_of(browser.object)
+
+
+@pytest.mark.parametrize("as_result", [False, True])
+def test_what_a_restore_onto_new_servers_lost_is_recovered_although_its_index_is_higher(tmp_path, as_result):
+    folder = unpacked("restore-in-the-middle", tmp_path) / "new/backups"
+    lost, restored = folder / "night-4.snap", folder / "night-5.snap"
+    browser = (
+        snapkit.browse(snapkit.compare(lost, restored)) if as_result else snapkit.browse([restored, lost], restored)
+    )
+    select(browser, browser._rows.objects.index(("acl_policies", ("dev",))))
+    recover_to_files(browser)
+    with snapkit.open(lost) as before:
+        assert (
+            Path("recovered/dev.policy.hcl").read_text().strip() == before.get("acl_policies", "dev")["Rules"].strip()
+        )
+
+
+def test_only_the_page_of_a_variable_names_the_option_that_replaces_it(series):
+    browser = snapkit.browse(series[1], series[2])
+    for table in TABLES:
+        select_web(browser, table)
+        assert recover_to_files(browser) == {"first"}
+        assert ("-force" in text_of(browser.object)) == (table == "variables")
+
+
+def test_a_version_is_found_without_its_number_as_in_a_request_of_a_raft_log(series):
+    with snapkit.open(series[4]) as before, snapkit.open(series[5]) as after:
+        request = unpack(after.records("job_versions")["default", "web", 1]) | {b"Version": 0}
+        action = SimpleNamespace(table="jobs", key=("default", "web"), before=pack(request))
+        assert version_before(action, [before], after) == (after, "jobs", ("default", "web"), 1)
+
+
+# -- into a cluster
+
+
+def confirm(browser):
+    """Click Recover…, type the confirmation, and click Recover. Return that button."""
+    browser._recover_button.click()
+    typed, button = control(browser.object, "To write"), control(browser.object, "Recover")
+    typed.value = re.search(r"type (\w+)", typed.description)[1]
+    button.click()
+    return button
+
+
+def image_of_web(client):
+    return client.get("/v1/job/web").value["TaskGroups"][0]["Tasks"][0]["Config"]["image"]
+
+
+@pytest.mark.parametrize(("row", "word"), [("mark-good → mark-bad", "good"), ("mark-bad → mark-worse", "bad")])
+def test_the_cluster_gets_the_version_of_the_row_and_not_that_of_the_oldest_backup(series, row, word):
+    client = training.demo_client(series[2])
+    write_job(client, "bad")
+    write_job(client, "worse")
+    browser = snapkit.browse(series[:3], client)
+    select_web(browser, "jobs", "actions", row)
+    confirm(browser)
+    assert image_of_web(client) == f"example/web:mark-{word}"
+    assert "(taken 20" in text_of(browser.object)
+
+
+def test_a_snapshot_of_the_same_address_is_not_taken_for_the_cluster(series):
+    client = training.demo_client(series[2])
+    morning = client.snapshot()
+    write_job(client, "bad")
+    browser = snapkit.browse(morning, client)
+    select_web(browser, "jobs")
+    confirm(browser)
+    assert image_of_web(client) == "example/web:mark-good"
+
+
+def test_a_recovery_keeps_the_chosen_view(series):
+    client = training.demo_client(series[2])
+    browser = snapkit.browse(series[2], client)
+    client.delete("/v1/job/web", purge="true")
+    browser.again()
+    assert browser.view.value == "actions"  # There was no choice before.
+    select_web(browser, "jobs", "first", "purged")
+    confirm(browser)
+    assert (image_of_web(client), browser.view.value) == ("example/web:mark-good", "first")
+
+
+# -- Verify and the web UI
+
+
+@pytest.mark.parametrize("earlier", [0, 1])
+def test_the_web_ui_refuses_a_file_that_is_no_longer_the_displayed_snapshot(series, earlier):
+    browser = snapkit.browse(*series[:earlier], shutil.copy(series[1], "latest.snap"))
+    shutil.copy(series[2], "latest.snap")
+    control(browser.widget, "Nomad's web UI").click()
+    assert "has changed since it was opened" in text_of(browser.object)
+    assert browser._served is None
+
+
+def test_verify_says_that_the_file_is_no_longer_the_displayed_snapshot(series):
+    browser = snapkit.browse(shutil.copy(series[1], "latest.snap"))
+    verify = control(browser.widget, "Verify")
+    verify.click()
+    assert "What was checked" in text_of(browser.object)
+    control(browser.widget, "Back to the list").click()
+    for content in (series[2].read_bytes(), series[1].read_bytes()[:2_000]):
+        Path("latest.snap").write_bytes(content)
+        verify.click()
+        assert "has changed since it was opened" in text_of(browser.object)
+
+
+def test_verify_does_not_call_a_file_changed_that_only_exceeds_the_default_limits():
+    pad = damage.raw_meta(lambda meta: meta + b" " * snapkit.Limits().document)
+    Path("large.snap").write_bytes(pad(path_of("v2.0.5/monday").read_bytes()))
+    assert "archive.limit" in set(snapkit.verify("large.snap").findings.Check)
+    browser = snapkit.browse(snapkit.open("large.snap", limits=snapkit.Limits(document=2**26, ratio=1e6)))
+    control(browser.widget, "Verify").click()
+    assert "What was checked" in text_of(browser.object)
+
+
+# -- a second click
+
+
+def test_a_second_click_writes_no_second_directory_and_back_still_works(series):
+    browser = snapkit.browse(series[1], series[2])
+    the_list = browser.widget.children
+    select_web(browser, "jobs")
+    browser._recover_button.click()
+    result = text_of(browser.object)
+    browser._recover_button.click()
+    assert (text_of(browser.object), [path.name for path in Path().iterdir()]) == (result, ["recovered"])
+    control(browser.widget, "Back to the list").click()
+    assert browser.widget.children == the_list
+
+
+def test_the_same_holds_for_the_record_of_one_snapshot(series):
+    browser = snapkit.browse(series[1], at="jobs/default/web")
+    for _ in range(2):
+        browser._receive(None, {"ask": "recover"}, None)
+    assert [path.name for path in Path().iterdir()] == ["recovered"]
+
+
+def test_a_second_click_keeps_the_result_of_a_recovery_into_a_cluster(series):
+    client = training.demo_client(series[2])
+    browser = snapkit.browse(series[1], client)
+    select_web(browser, "acl_policies")
+    confirm(browser).click()
+    assert "1 written" in text_of(browser.object)
+
+
+@pytest.mark.parametrize("has_selection", [True, False])
+def test_a_second_click_adds_no_second_entry_to_the_case(series, has_selection):
+    browser = snapkit.browse(series[1], series[2], case="case.jsonl")
+    if has_selection:
+        select_web(browser, "jobs")
+    for note in ("suspicious", "", "confirmed"):
+        browser.note.value = note
+        browser.add_button.click()
+        assert "Entry" in browser.case_message.value
+    assert [entry["note"] for entry in browser.case.entries] == ["suspicious", "confirmed"]
+
+
+def test_a_second_click_in_the_wizard_keeps_the_result(series, monkeypatch):
+    monkeypatch.setattr(wizard_module, "DOUBLE_CLICK", 3_600)
+    wizard = snapkit.RestoreWizard(training.demo_client(series[2]), series[1], "restore.jsonl", timeout=0)
+    wizard.plan_button.click()
+    for button in (wizard.restore_button, wizard.go_on_button, wizard.restart_button, wizard.back_button):
+        if button in (wizard.restore_button, wizard.back_button):
+            wizard.confirm.value = wizard.plan.confirmation
+        earlier = wizard.outcome
+        button.click()
+        outcome, message, journal = wizard.outcome, wizard.message.value, Path("restore.jsonl").read_bytes()
+        assert outcome is not earlier, message
+        button.click()
+        assert wizard.outcome is outcome
+        assert (wizard.message.value, Path("restore.jsonl").read_bytes()) == (message, journal)
