@@ -149,7 +149,7 @@ def series_behind(call):
 
 def opened(read):
     def front_end(folder):
-        with snapkit.Backups(folder) as backups:
+        with snapkit.Backups(folder, allow_incomplete=True) as backups:
             return read(backups)
 
     return front_end

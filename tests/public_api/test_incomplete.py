@@ -239,5 +239,5 @@ def test_a_kms_stops_no_search_and_a_damaged_key_each(material, text, raises, mo
 def test_a_search_of_a_salvaged_copy_raises():
     Path("cut.snap").write_bytes((DATA / "nightly/outage/friday.snap").read_bytes()[:-1500])
     run("verify", "cut.snap", "--salvage", "part.snap")
-    assert run("search", "part.snap", "shop").status == 2
-    assert len(partial_of(snapkit.open("part.snap").search, "web", tables=["jobs"]))
+    assert run("search", "part.snap", "storefront").status == 2
+    assert len(partial_of(snapkit.open("part.snap").search, "storefront", tables=["jobs"]))
