@@ -10,10 +10,10 @@ from snapkit.client.cluster_errors import PermissionDeniedError, RestoreUnclearE
 from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.findings import Finding
 from snapkit.restore import procedure
-from snapkit.restore.journal import Journal
+from snapkit.restore.journal import Journal, read
 from snapkit.restore.options import Options
 from snapkit.restore.restore import PlanChangedError, PreflightError, RestoreError, SafetySaveError
-from snapkit.restore.sticky_disks.disk_list import DiskRecord, SavedDisk, write_record
+from snapkit.restore.sticky_disks.disk_list import DiskRecord, SavedDisk, read_record, write_record
 from snapkit.restore.upload import safety_save, session
 from snapkit.restore.upload.before import begin_or_resume, confirm_plan
 from snapkit.restore.upload.before.interrupted_restores import require_no_held_jobs
@@ -165,6 +165,30 @@ def test_no_restore_begins_while_a_replica_waits_for_its_saved_disk(small, monke
     monkeypatch.chdir(tmp_path)
     with pytest.raises(RestoreError, match=r"db\.g\[0]"):
         require_no_held_jobs(small.client, tmp_path / "elsewhere" / "j.jsonl")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    work = tmp_path / "snapkit-incidents" / "yesterday"
+    work.mkdir(parents=True)
+    (tmp_path / "2002.jsonl").rename(work / "restore.jsonl")
+    with pytest.raises(RestoreError, match=r"db\.g\[0]"):
+        require_no_held_jobs(small.client, tmp_path / "j.jsonl")
+
+
+def test_the_first_upload_and_its_repetition_hand_on_the_disks_of_an_earlier_restore(small, monkeypatch, tmp_path):
+    disk = SavedDisk("default", "db.g[0]", "n0", "new")
+    with Journal(tmp_path / "earlier.jsonl", new=True) as journal:
+        journal.write("begin", "done", plan=small.plan.to_json())
+        write_record(journal, DiskRecord((disk,)), is_rollback=False)
+        with mock.patch("snapkit.restore.journal.format_iso_exact", return_value="2100-01-01T00:00Z"):
+            journal.write("upload", "done")
+    with_target = disk._replace(to_node="n0", target="old")
+    find_targets = mock.Mock(return_value=[with_target])
+    monkeypatch.setattr("snapkit.restore.upload.before.left_over_disks._with_targets", find_targets)
+    small.interrupt(is_applied=False)
+    assert find_targets.call_args.args[1] == [disk]
+    assert read_record(read(small.journal), is_rollback=False).pending == [with_target]
+    with mock.patch.object(confirm_plan, "check_restore", return_value=[]) as check:
+        small.resume()
+    assert check.call_args.args[-1] == [with_target]
 
 
 def test_a_cluster_that_must_not_be_written_to_gets_no_journal(small, monkeypatch):
