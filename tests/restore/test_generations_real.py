@@ -76,6 +76,24 @@ def test_a_clone_is_refused_although_the_cluster_has_overwritten_all_its_changes
         assert snapkit.plan_restore(client, "clone.snap").errors() == []
 
 
+def test_new_servers_take_a_later_backup_after_too_early_a_one(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for name in ("lost", "new"):
+        Path(name).mkdir()
+    with servers(tmp_path / "lost", 1, acls=False) as (server,):
+        client = snapkit.Client(server.address)
+        until(lambda: client.put("/v1/var/in-use", {"Items": {"a": "b"}}))
+        for day in ("monday", "tuesday"):
+            put(client, day)
+            client.save(f"{day}.snap")
+    with servers(tmp_path / "new", 1, acls=False) as (server,):
+        monkeypatch.setenv("NOMAD_ADDR", server.address)
+        client = snapkit.Client(server.address)
+        wait_for_key(server.address, "")
+        for day in ("monday", "tuesday"):
+            assert (restore(client, f"{day}.snap", f"{day}.jsonl").status, value_in(client)) == (0, day)
+
+
 @needs_clients
 def test_replaced_and_lost_servers_are_restored_from_the_backups_of_both_generations(monkeypatch):
     monkeypatch.setenv("NOMAD_BIN", installed("1.9.7"))  # Later clients register with an empty server late, or never.
