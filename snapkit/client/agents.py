@@ -219,6 +219,7 @@ class Agents:
         scheme = "https" if config.get("tls", {}).get("http") else "http"
         address = f"{scheme}://{LOOPBACK}:{config['ports']['http']}"
         environment = inherited_environment() | {MARK: self._mark, "TMPDIR": str(self._temporary)}
+        environment["DOCKER_HOST"] = f"tcp://{nowhere}"  # The Docker plugin connects even if the driver is not allowed.
         agent = Agent(name, address, file, self.nomad, environment)
         self._stack.callback(agent.stop)
         return agent

@@ -89,6 +89,7 @@ def test_the_server_is_configured_to_reach_nobody_and_to_admit_nobody(fake: Path
         assert Path(config["tls"]["key_file"]).parent == server.data_dir.parent == server.folder
         server.process.wait(10)
         assert f"TMPDIR={server.folder}" in server.log.splitlines()
+        assert f"DOCKER_HOST=tcp://{config['consul']['address']}" in server.log.splitlines()
     assert not server.folder.exists()
     assert {config["bind_addr"], *config["advertise"].values()} == {"127.0.0.1"}
     assert [config["tls"][name] for name in ("rpc", "http", "verify_https_client")] == [True] * 3

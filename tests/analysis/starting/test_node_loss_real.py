@@ -67,16 +67,14 @@ def test_the_named_services_stay_down(each_release, tmp_path):
         bound["sticky-volume"] = job(group(**volume("twin", Sticky=True))), "sticky"
 
     with ExitStack() as stack:
-        no_docker = {"docker": {"config": [{"endpoint": f"unix://{tmp_path}/none"}]}}
-        plugins = [{"raw_exec": {"config": [{"enabled": True}]}}, no_docker]
         quick = {"heartbeat_grace": "15s", "min_heartbeat_ttl": "2s"}
-        (server,) = stack.enter_context(servers(tmp_path, 1, acls=False, server=quick, plugin=plugins))
+        (server,) = stack.enter_context(servers(tmp_path, 1, acls=False, server=quick))
         client = Client(server.address)
 
         def start_node(name, datacenter, volumes, dynamic, **settings):
             settings |= {"enabled": True, "servers": [f"127.0.0.1:{server.ports['rpc']}"], "meta": {"rack": name}}
             settings["host_volume"] = [{each: {"path": str(tmp_path)}} for each in volumes]
-            node = agent(tmp_path, name, acl={"enabled": False}, datacenter=datacenter, client=settings, plugin=plugins)
+            node = agent(tmp_path, name, acl={"enabled": False}, datacenter=datacenter, client=settings)
             running = stack.enter_context(node)
             ready = until(lambda: [n for n in get("/v1/nodes") if (n["Name"], n["Status"]) == (name, "ready")])
             for each in dynamic if release() >= (1, 10) else ():
