@@ -64,6 +64,11 @@ def test_the_needs_of_the_group(other, spec, expected):
     assert obstacle([node("b", **other)], spec) == expected
 
 
+@pytest.mark.parametrize(("allowed", "moves"), [("dc2", True), ("d*2", True), ("dc?", False), ("dc[12]", False)])
+def test_only_a_star_is_a_wildcard_in_a_datacenter(allowed, moves):
+    assert (obstacle([node("b", Datacenter="dc2")], group(), Datacenters=[allowed]) == "") == moves
+
+
 @pytest.mark.parametrize(("used", "kind"), [(900, ""), (901, "too-large")])
 def test_only_free_memory_counts(used, kind):
     assert obstacle([node("b")], group(), neighbours=[("b", group(memory=used))]).partition(":")[0] == kind
