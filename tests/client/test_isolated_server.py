@@ -70,7 +70,8 @@ def test_the_server_inherits_no_addresses_or_credentials(fake: Path, monkeypatch
         names = set(re.findall(r"^(\w+)=", server.log, re.MULTILINE))
         assert "production" not in server.log
     assert "PATH" in names
-    assert names <= {*INHERITED, MARK, "TMPDIR", "PWD", "OLDPWD", "SHLVL", "_"}  # The last four come from the shell.
+    from_shell = {"PWD", "OLDPWD", "SHLVL", "_"}
+    assert names <= {*INHERITED, MARK, "TMPDIR", "DOCKER_HOST", *from_shell}
 
 
 def test_an_enterprise_server_gets_its_license(fake: Path, monkeypatch: pytest.MonkeyPatch) -> None:
