@@ -79,7 +79,7 @@ def _start_pool(size: int, stack: ExitStack) -> ProcessPoolExecutor:
     with _starting_process():  # this starts Python's resource tracker
         pool = ProcessPoolExecutor(size, get_context("spawn"), _prepare_process)
     if sys.version_info < (3, 11, 5):  # After a kill, these wait at their exit until the dead process reads its item.
-        pool._call_queue.cancel_join_thread()
+        pool._call_queue.cancel_join_thread()  # type: ignore[attr-defined]
     stack.callback(pool.shutdown, wait=False, cancel_futures=True)
     return pool
 

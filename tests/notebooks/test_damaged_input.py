@@ -49,3 +49,9 @@ def test_06_names_the_backups_that_a_locked_store_lacks(shell, monkeypatch):
     shutil.move("friday.snap", "d")
     with Store(Path("store"), None).writer():
         assert "d/friday.snap" in warnings_of(shell, "06-fleet", {"backups": "d", "store": "store"})
+
+
+def test_02_names_the_variables_of_an_old_cluster_that_it_has_not_searched(shell):
+    assert "can't be decrypted" in warnings_of(
+        shell, "02-explore-state", {"snapshot": str(DATA / "v1.8.4/monday.snap")}
+    )

@@ -52,7 +52,7 @@ WITHOUT_COMMAND = {
     **dict.fromkeys(["Backups", "Catalog", "open_log", "follow_token"], "It has its own test below."),
     **dict.fromkeys(["rotation_list", "recover"], "It must go on."),
     **dict.fromkeys(["browse", "serve"], "It stays open, and shows the gap."),
-    **dict.fromkeys(["why", "token_chart", "baseline_differences"], "It warns."),
+    **dict.fromkeys(["why", "token_chart", "baseline_differences"], "A damaged log only warns. See below."),
     "check_backups": "Its result has the status of its command.",
 }
 
@@ -130,6 +130,20 @@ def test_a_backups_that_allows_it_gets_the_answer_and_a_warning(name):
     with pytest.warns(SeriesWarning, match="wednesday.snap"):
         backups, _ = with_damaged_backup(allow_incomplete=True)
     assert CALLS[name][1](backups, None) is not None
+
+
+@pytest.mark.parametrize("gap", [with_damaged_backup, with_newer_backup])
+@pytest.mark.parametrize("name", ["why", "token_chart", "baseline_differences"])
+def test_the_other_functions_raise_for_a_backup_that_was_not_read(name, gap):
+    series, _ = gap()
+    job = ["shop/web"] if name == "why" else []
+    assert partial_of(getattr(snapkit, name), *job, series) is not None
+
+
+def test_why_answers_from_a_damaged_log_with_a_note_as_its_command_does():
+    series, log = with_damaged_log()
+    assert run("why", "shop/web", series, "--log", log).status < 2
+    assert "33 to 36" in snapkit.why("shop/web", series, log=log).to_text()
 
 
 def test_the_partial_answer_is_that_of_the_rest():

@@ -160,10 +160,15 @@ def test_python_does_not_prefer_the_older_state_of_a_data_directory():
 
 
 @pytest.mark.essential
-def test_a_recovery_names_the_newer_backup_and_goes_on():
+def test_a_recovery_asks_for_a_file_before_it_writes_and_takes_any():
     save("friday", "d/2026-12/friday.snap")
     ran = run("recover", "d", "jobs/shop/web", "--to", "files")
-    assert (ran.status, "d/2026-12/friday.snap. It is newer" in ran.err) == (0, True)
+    assert (ran.status, "newer backup in d/2026-12/friday.snap" in ran.err, Path("files").exists()) == (2, True, False)
+    refusal = pytest.raises(snapkit.SnapshotError, match="newer backup")
+    with snapkit.serve("d/2026-12/friday.snap") as cluster, pytest.warns(SeriesWarning), refusal:
+        snapkit.recover(snapkit.Client(cluster.address, token=cluster.token), "d", ["jobs/shop/web"])
+    for number, source in enumerate(["d/*.snap", "d/2026-12/friday.snap"]):
+        assert run("recover", source, "jobs/shop/web", "--to", f"files{number}").status == 0
 
 
 @pytest.mark.essential

@@ -160,7 +160,8 @@ def test_lost_token_names_the_backup_that_may_have_the_token(cluster, monkeypatc
 def test_recover_names_an_unread_backup_with_a_name_of_its_own(cluster):
     backups("prod-2026-11-02.age", older="prod-2026-11-01.age")
     ran = run("recover", "prod", "jobs/shop/web", "--to", "files")
-    assert "prod-2026-11-02.age. The snapshot is encrypted, and the identity does not decrypt it." in ran.err
+    assert (ran.status, "newer backup in prod/prod-2026-11-02.age" in ran.err) == (2, True)
+    assert "The snapshot is encrypted, and the identity does not decrypt it." in ran.err
 
 
 def test_a_backup_for_another_key_blocks_the_directory_but_not_a_file(cluster):

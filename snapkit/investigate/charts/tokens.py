@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.display.text import counted
+from snapkit._internal.incomplete_answers import raises_if_incomplete
 from snapkit._internal.raftlog.verbs import with_object
 from snapkit.analysis.actions import BY_NOMAD, Action, Series, enter_series, find_actions, name_of
 from snapkit.analysis.log import LogSource
@@ -61,6 +62,7 @@ class TokenRow(NamedTuple):
     is_heading: bool = False
 
 
+@raises_if_incomplete
 def token_chart(
     *snapshots: Snapshots, log: LogSource | None = None, most: int = 16, found: Triage | None = None
 ) -> Chart:

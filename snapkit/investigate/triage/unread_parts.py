@@ -17,7 +17,7 @@ def unread_parts(series: Series) -> Iterator[str]:
     if series.log is not None and (lost := series.log.lost_entries):
         yield f"The Raft log is damaged. {lost} To examine these writes, use the log of another server."
     if series.damaged:
-        yield f"Damaged or unreadable backups were not examined: {listed(series.damaged, MAX_NAMED)}."
+        yield f"These backups were not examined: {listed(series.damaged, MAX_NAMED)}."
     snapshots = [*series, *series.left_out]
     if names := [each.meta.source for each in snapshots if each._lacks_records]:
         yield f"Salvaged copies lack records: {listed(names, MAX_NAMED)}."

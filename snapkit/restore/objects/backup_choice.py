@@ -93,7 +93,7 @@ def enter_latest_with(
     chosen, snapshot = found or (backups.files[0], stack.enter_context(open_file(backups.files[0])))
     if len(backups.files) > 1 or backups.ignored:
         explain(_reason(snapshot, objects if found else (), len(backups.files)))
-    if doubt := backups.doubt_about(chosen):
+    if doubt := backups.doubt_about(chosen) or _doubt_about_unread():
         raise SnapshotError(doubt)
     if client is not None:
         refuse_discarded(client, snapshot)
@@ -103,6 +103,13 @@ def enter_latest_with(
         notes.append(note)
         warn(note)
     return snapshot, notes
+
+
+def _doubt_about_unread() -> str:
+    """Return sentences on a newer backup that the directory does not stand for, as in a subdirectory. Otherwise ""."""
+    with source_notes() as notes:
+        unread = next(iter(notes.newer()), "")
+    return unread and f"There may be a newer backup in {unread}, which was not read. {remedy('name_backup')}"
 
 
 def _reason(chosen: Snapshot, objects: Sequence[TableAndKey], count: int) -> str:

@@ -193,7 +193,7 @@ def test_a_backup_that_was_skipped_as_damaged_makes_the_answer_incomplete(tmp_pa
     for found in results:
         assert (found.exit_status, found.unread) == (
             status,
-            (f"Damaged or unreadable backups were not examined: {damaged}.",),
+            (f"These backups were not examined: {damaged}.",),
         )
         assert found.heading[0].startswith("Triage is incomplete.")
 

@@ -19,6 +19,7 @@ import pandas as pd
 from snapkit._internal.display.frames import typed_frame
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.text import key_text, listed
+from snapkit._internal.incomplete_answers import raises_if_incomplete
 from snapkit._internal.model.acl import Role
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.decoding import decoded
@@ -84,6 +85,7 @@ class NetDifference(NamedTuple):
         return f"{self.path}@{version}"
 
 
+@raises_if_incomplete
 def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
     """List what gives access or runs code, and differs between the oldest and the newest snapshot.
 
