@@ -52,7 +52,7 @@ def job_sizes(
     result = connection.execute(
         'SELECT s."Cluster", s."Created", j.job AS "Name", sum(j.size)::BIGINT AS "Size" '
         "FROM sizes j JOIN selected s ON s.series = j.series AND s.number >= j.first AND s.number < j.until "
-        "WHERE j.job IS NOT NULL GROUP BY ALL"
+        "WHERE j.job IS NOT NULL GROUP BY ALL ORDER BY ALL"
     )
     return _sizes_frame(result.df())
 
