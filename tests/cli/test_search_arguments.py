@@ -61,6 +61,7 @@ def test_a_url_is_the_text_if_it_is_last_and_is_refused_if_it_is_first(source):
         ("https://ours.invalid/a.snap?key=1", "months"),
         ("s3://ours/a.snap.age", "server"),
         ("latest", "a.snap"),
+        ("file:///backups/latest", "stratum"),
         *(("months/may", text) for text in ("a.snap", "", "http://[", "x" * 5000, "\0", "/**/x")),
     ],
     ids=lambda word: ascii(word[:30]),

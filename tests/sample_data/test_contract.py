@@ -18,6 +18,7 @@ import snapkit
 from snapkit import archive as container
 from snapkit._internal.schema.types import BY_TABLE, type_name
 from snapkit.archive.format.records import Framer
+from snapkit.errors import IncompleteError
 from tests.conftest import ARCHIVES, DATA, ORACLES, RAFT_DIRECTORIES, oracle, path_of, with_oracle
 
 Open = Callable[[str], snapkit.Snapshot]
@@ -283,7 +284,11 @@ def test_tokens_of_real_clusters_are_masked(archive: str, opened: Open) -> None:
     snap = opened(archive)
     shown = snap.acl_tokens.to_string() + repr(snap) + snap._repr_html_()
     shown += "".join(str(snap.get("acl_tokens", accessor)) for accessor in snap.acl_tokens.index)
-    shown += "".join(snap.search(token["SecretID"]).to_string() for token in known)
+    for token in known:
+        try:
+            shown += snap.search(token["SecretID"]).to_string()
+        except IncompleteError as error:  # This backup lacks the token.
+            shown += error.partial.to_string()
     assert [token["Name"] for token in known if token["SecretID"] in shown] == []
 
     revealed = snap.table("acl_tokens", reveal=True)
