@@ -71,8 +71,12 @@ def enter_nearby_backups(
         backups = _list_period(names, only_earlier)
         notes.mark_read(backup.name for backup in backups)
         opened, skipped = _open_intact(stack, backups, given)
+        after_period = []
+        if only_earlier or (len(names) > 1 and all(map(path_is_file, names))):  # It needs no newer backup.
+            after_period = notes.newer_notes()
+            notes.mark_read(notes.newer())
         skipped |= notes.take_unreadable()
-        unread = notes.unread()
+        unread = [*notes.unread(), *after_period]
         notes.mark_read(notes.unread_keys())  # The result has them.
     # Of equal counts, the first one wins.
     clusters = Counter(each.meta.cluster_id for each in reversed(opened) if each.meta.cluster_id is not None)

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import warnings
+from contextlib import ExitStack
 from pathlib import Path
 
 import fsspec
@@ -13,6 +14,7 @@ import pytest
 import snapkit
 from snapkit.archive.discovery import backups_in_subdirectories
 from snapkit.errors import IncompleteError
+from snapkit.investigate.nearby_backups import enter_nearby_backups
 from snapkit.snapshot.series_arguments import SeriesWarning
 from tests.cli import run
 from tests.conftest import DATA
@@ -119,6 +121,15 @@ def test_a_safety_snapshot_beside_its_journal_is_no_newer_backup():
     assert run("inspect", "d").status == 0
     Path("d/incident/restore.jsonl").unlink()
     assert run("inspect", "d").status == 2
+
+
+@pytest.mark.parametrize(("chosen", "only_earlier", "is_gap"), [(1, False, True), (1, True, False), (2, False, False)])
+def test_a_widget_lacks_the_newer_backup_only_if_its_period_has_no_end(chosen, only_earlier, is_gap):
+    save("friday", "d/2026-12/friday.snap")
+    files = sorted(map(str, Path("d").glob("*.snap")))[:chosen]
+    with ExitStack() as stack:
+        nearby = enter_nearby_backups(stack, files, only_earlier=only_earlier)
+    assert (bool(nearby.series.damaged), "d/2026-12/friday.snap" in str(nearby.notes)) == (is_gap, True)
 
 
 def test_the_way_on_reads_it_or_chooses_the_top():
