@@ -82,6 +82,7 @@ NOT_NEWER = {
     "older": lambda: save("monday", "d/old/monday.snap"),
     "the same": lambda: save("tuesday", "d/keep/tuesday.snap"),
     "the same, unpacked": lambda: snapkit.unpack(WEEK / "tuesday.snap", "d/tuesday"),
+    "a server's own": lambda: shutil.copytree(DATA / "v2.0.5/raft-snapshots", "d/raft-snapshots"),
     "empty": lambda: save("friday", "d/old/failed.snap", lambda _: b""),
     "encrypted, and older by its name": lambda: save("monday", "d/old/nomad-20261101.snap.age", encrypt),
     "an encrypted copy": lambda: save("tuesday", "d/nomad-20261110.snap.gpg", encrypt),
