@@ -60,7 +60,9 @@ def test_the_members_give_the_same_answer_as_the_backups(backups):
 
 def test_the_other_functions_know_the_left_out_backup_too(backups):
     assert "temp-admin" in set(snapkit.rotation_list(*backups)["Label"])
-    assert "night-4.snap is left out" in snapkit.why("api", *backups).notes[0]
+    with pytest.raises(snapkit.errors.IncompleteError) as raised:  # Two other backups are damaged.
+        snapkit.why("api", *backups)
+    assert "night-4.snap is left out" in raised.value.partial.notes[0]
 
 
 @pytest.mark.parametrize(
