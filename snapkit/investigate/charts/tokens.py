@@ -83,6 +83,7 @@ def token_chart(
         found: The result of `triage()` for these snapshots, if you have it already.
 
     Raises:
+        IncompleteError: A `Backups` has skipped a file, or a newer backup was not read.
         SnapshotError: A snapshot can't be read, or the snapshots belong to different clusters.
     """
     require_rows(most)

@@ -99,6 +99,7 @@ def baseline_differences(*snapshots: Snapshots) -> pd.DataFrame:
         Kind, Name, Reason (str). Secrets are masked.
 
     Raises:
+        IncompleteError: A `Backups` has skipped a file, or a newer backup was not read.
         SnapshotError: There are fewer than two snapshots, one can't be read, or they are from different clusters.
     """
     with source_notes(takes_log=False), ExitStack() as stack:
