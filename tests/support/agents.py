@@ -31,6 +31,9 @@ RECORDED_RELEASE = parse(EMULATED_RELEASE)
 INSTALLED = Path(__file__).resolve().parents[2] / ".nomad"
 #: By default, a client collects ended allocations at once if the disk of this machine is over 80% full.
 NO_DISK_LIMITS = {"gc_disk_usage_threshold": 100, "gc_inode_usage_threshold": 100}
+#: Nomad 1.11.3 stores a finished deployment with the time 0. So a threshold that does not reach back to 1970 lets a
+#: server collect it in the fifth minute, which a test reaches only on a busy machine.
+KEEPS_DEPLOYMENTS = {"deployment_gc_threshold": f"{100 * 365 * 24}h"}
 RealServer = Agent
 
 
@@ -78,7 +81,7 @@ def agent(folder: Path, name: str, *, nomad: str | None = None, **settings: Any)
 
     `settings` are blocks of Nomad's configuration, such as `server={"enabled": True}`. ACLs are on by default.
     """
-    defaults = {"acl": {"enabled": True}, "client": NO_DISK_LIMITS}
+    defaults = {"acl": {"enabled": True}, "client": NO_DISK_LIMITS, "server": KEEPS_DEPLOYMENTS}
     with (
         TemporaryDirectory(ignore_cleanup_errors=True) as sockets,  # `folder` is too long for the path of a socket
         Agents(folder, nomad or binary(), temporary=Path(sockets)) as agents,

@@ -49,12 +49,23 @@ class Week(Stage):
     def pass_deployments(self, *names):
         self.wait(lambda: all(map(self.is_stable, names)))
 
-    def fail_deployments(self, *names):
-        def has_failed(name):
-            deployment = self.get(f"job/{name}/deployment")
-            return (deployment["JobVersion"], deployment["Status"]) == (self.get(f"job/{name}")["Version"], "failed")
+    def deployment(self, name):
+        """Return the deployment of a job's current version. It is empty until the scheduler has created it."""
+        newest = self.get(f"job/{name}/deployment") or {}
+        return newest if newest.get("JobVersion") == self.get(f"job/{name}")["Version"] else {}
 
-        self.wait(lambda: all(map(has_failed, names)))
+    def fail_deployments(self, *names):
+        self.wait(lambda: all(self.deployment(name).get("Status") == "failed" for name in names))
+
+    def collect(self, name):
+        """Have Nomad collect the allocations of a job that has failed.
+
+        Nomad only queues a collection. So this requests exactly one: a second could run late, and collect what follows.
+        """
+        self.wait(lambda: sorted(self.statuses(name)) == ["complete", "failed"])
+        self.wait(lambda: all(each["Status"] != "pending" for each in self.get(f"job/{name}/evaluations")))
+        self.request("PUT", "system/gc")
+        self.wait(lambda: not self.statuses(name))
 
     def miss_variables(self, *names):
         def waits(name):
@@ -131,8 +142,7 @@ def monday(week):
 def tuesday(week):
     week.variable("nomad/jobs/collected", other="a")
     week.stop_allocations("collected")
-    week.wait(lambda: "failed" in week.statuses("collected"))
-    week.wait(lambda: week.request("PUT", "system/gc") and not week.statuses("collected"))
+    week.collect("collected")
     week.variable("nomad/jobs/optional", x="1")
     week.variable("nomad/jobs/hotfix-item", other="b")
     week.variable("nomad/jobs/hotfix-value", x="wrong", other="a")
@@ -175,8 +185,7 @@ def thursday(week):
     week.app("hotfix-policy", release=4, template=variable("shared/db"))
     week.app("train", on="d")
     week.app("paused", release=4, group=NEVER | {"Update": {"MinHealthyTime": 20 * SECOND, "MaxParallel": 1}})
-    week.wait(lambda: week.get("job/paused/deployment")["JobVersion"] == 1)
-    deployment = week.get("job/paused/deployment")["ID"]
+    deployment = week.wait(lambda: week.deployment("paused"))["ID"]
     week.request("PUT", f"deployment/pause/{deployment}", {"DeploymentID": deployment, "Pause": True})
     week.drain("b")
     node = week.node("b")
