@@ -58,6 +58,23 @@ def test_a_variable_that_only_one_backup_has_is_listed(cluster, baseline, first)
     assert (f"{NIGHTS - first} backups from" in repr(verdict), "INCOMPLETE" in repr(verdict)) == (True, False)
 
 
+def test_a_token_in_a_variable_is_followed_with_the_keystore_and_named_as_unread_without(operator, monkeypatch):
+    backup = Path(path_of("v1.8.4/tuesday"))
+    keystore = backup.parent / "keystore"
+    with snapkit.serve(backup, keystore=keystore) as cluster:
+        monkeypatch.setenv("NOMAD_TOKEN", cluster.token)
+        client = client_of(cluster)
+        put_policy(client, "reader", READS_VARIABLES)
+        new_secret(client, "reader", "reader")
+        client.put("/v1/var/pasted", {"Items": {"token": new_secret(client, "automation")}})
+        _, locked = listed(cluster, "reader", backup=backup)
+        _, unlocked = listed(cluster, "reader", backup=backup, keystore=keystore)
+    assert "Look for the secrets of tokens in the 1 variable that snapkit could not decrypt." in locked.todo
+    assert "payments/psp/credentials" not in repr(locked)
+    assert 'The leaked token led to 1 other token: "automation".' in unlocked.text
+    assert "payments/psp/credentials" in repr(unlocked)
+
+
 def test_an_early_token_is_listed_although_the_earlier_states_are_compressed(cluster, monkeypatch):
     compressed = []
     compress = Snapshot._compress
