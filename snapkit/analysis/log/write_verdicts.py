@@ -3,7 +3,7 @@
 A server first appends a request to the log, and only then applies it to the state. That second step can reject it, and
 the log does not record the result. So each write is accepted, rejected, or undecidable.
 
-Source: Nomad's nomad/state/state_store.go, state_store_node_pools.go and state_store_variables.go.
+Source: Nomad's nomad/state/state_store*.go.
 """
 
 from __future__ import annotations
@@ -56,6 +56,7 @@ ALL_OR_NOTHING = ("namespaces", "node_pools")
 #: The tables for which a request to delete an object reaches the log even if there is no such object.
 UNCHECKED_DELETIONS = (
     "variables", "namespaces", "node_pools", "acl_policies", "acl_roles", "acl_auth_methods", "acl_binding_rules",
+    "services",
 )  # fmt: skip
 
 

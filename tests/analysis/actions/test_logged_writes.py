@@ -168,6 +168,18 @@ def test_a_later_request_or_snapshot_decides_the_deletion_of_a_namespace():
     assert outcomes([SHOP, CART], deletion, write_namespace("shop"), deletion, later=[]) == "uaa"
 
 
+def test_a_service_can_be_deleted_once_and_only_in_its_namespace():
+    def delete(namespace="shop", sender=BY_CI):
+        return "ServiceRegistrationDeleteByID", {"ID": "s", "Namespace": namespace} | sender
+
+    by_client = {"AuthToken": "secret of a client"}
+    register = "ServiceRegistrationUpsert", {"Services": [{"ID": "s", "Namespace": "shop"}]} | by_client
+    assert outcomes([], delete(), register, delete("default"), delete(), delete()) == "rrar"
+    assert outcomes(put("services", ID="s", Namespace="shop"), delete("default"), delete()) == "ra"
+    assert outcomes([], register, delete(sender=by_client), delete()) == "r"
+    assert outcomes([], None, delete()) == "u"
+
+
 def test_a_namespace_with_a_quota_needs_a_snapshot():
     assert outcomes([], write_namespace("shop", Quota="small")) == "u"
     assert outcomes([], write_namespace("shop", Quota="small"), later=[]) == "r"
@@ -177,6 +189,38 @@ def test_a_namespace_with_a_quota_needs_a_snapshot():
 def test_a_stale_check_and_set_of_a_configuration_is_rejected(name):
     written = opened([])[0].meta.index + 2
     assert outcomes([], configure(name, 3), configure(name, None), *[configure(name, written)] * 2) == "uaar"
+
+
+def write_variable(operation, expected=0):
+    variable = {"Namespace": "default", "Path": "db", "ModifyIndex": expected}
+    return "VarApplyState", {"Op": operation, "Var": variable} | BY_CI
+
+
+def tag(name, version):
+    fields = {"Namespace": "default", "JobID": "base", "Name": name, "Tag": {"Name": name}, "Version": version}
+    return "JobVersionTag", fields | BY_CI
+
+
+POLICY_DELETION = "ACLPolicyDelete", {"Names": ["dev"]} | BY_CI
+PURGE = "JobDeregister", {"Namespace": "default", "JobID": "base", "Purge": True} | BY_CI
+REGISTRATION = "JobRegister", {"Job": {"Namespace": "default", "ID": "base"}} | BY_CI
+
+
+@pytest.mark.parametrize(
+    ("earlier", "write"),
+    [
+        pytest.param([POLICY_DELETION], POLICY_DELETION, id="deleted policy"),
+        pytest.param([write_variable("delete")], write_variable("delete"), id="deleted variable"),
+        pytest.param([write_variable("set")], write_variable("cas", expected=1), id="check-and-set"),
+        pytest.param([PURGE], tag("good", 0), id="purged job"),
+        pytest.param([PURGE, REGISTRATION], tag("good", 5), id="newest version"),
+        pytest.param([tag("good", 1)], tag("good", 0), id="tag in use"),
+    ],
+)
+def test_the_entries_before_a_gap_prove_no_rejection_after_it(earlier, write):
+    state = [put("acl_policies", Name="dev"), put("variables", Namespace="default", Path="db")]
+    assert outcomes(state, *earlier, write)[-1] == "r"
+    assert outcomes(state, *earlier, None, write)[-1] != "r"
 
 
 # -- periodic runs
