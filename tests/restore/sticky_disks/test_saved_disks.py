@@ -543,7 +543,14 @@ def test_the_repair_of_another_replica_never_stops_the_completed_one(completes, 
 @pytest.mark.essential
 @pytest.mark.parametrize(
     ("is_saved", "kill_timeout", "stop_time", "waited"),
-    [(True, 5, 40, 40), (True, 5, 900, 120), (True, 290, 290, 290), (True, 290, 900, 326), (False, 5, 40, 0)],
+    [
+        (True, 5, 0, 5),  # Each wait includes 5 seconds for the client's last report.
+        (True, 5, 40, 45),
+        (True, 5, 900, 125),
+        (True, 290, 290, 295),
+        (True, 290, 900, 331),
+        (False, 5, 40, 0),
+    ],
 )
 def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(
     is_saved, kill_timeout, stop_time, waited, recovery
@@ -561,7 +568,7 @@ def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(
 
 @pytest.mark.essential
 @pytest.mark.parametrize(
-    ("case", "waited"), [("its own", 200), ("a later disk", 0), ("runs again", 0), ("older", 0), ("superseded", 0)]
+    ("case", "waited"), [("its own", 205), ("a later disk", 0), ("runs again", 0), ("older", 0), ("superseded", 0)]
 )
 def test_a_second_restore_gets_the_disk_that_the_first_gave_to_no_allocation(recovery, monkeypatch, case, waited):
     recovery.lose("db", sticky=True, group={"Tasks": [{"Name": "t", "KillTimeout": 200 * 10**9}]})

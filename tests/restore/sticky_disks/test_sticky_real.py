@@ -200,6 +200,8 @@ def test_a_second_restore_waits_for_a_disk_that_the_first_has_left_over_and_hand
         site.apply()
         assert site.processes("db") == 1
 
+        # The restore sees the end of the task at once, while the client still holds its last report.
+        monkeypatch.setattr("snapkit.restore.clients.wait_for_removed_tasks.POLL_INTERVAL", 0.02)
         second = run("restore", "noon.snap", "--confirm", site.confirmation, "--journal", "second.jsonl")
         assert site.processes("db") == 0
         script("put-back", second.out)
