@@ -18,7 +18,7 @@ CLEANUP = 3.0  # seconds for the hooks and the directory of one allocation
 POSTSTOP = 60.0  # seconds that are assumed for poststop tasks, on which Nomad sets no limit
 #: Assumed for a version whose settings are unknown. By default, a client caps each `kill_timeout` at 30 seconds.
 UNKNOWN_VERSION = 30.0 + CLEANUP
-#: Seconds for the last report of an allocation to arrive. A client holds it for up to one (nextBatch in client.go).
+#: Seconds to wait for the last report of an allocation. A client delays it by up to a second (nextBatch in client.go).
 LAST_REPORT = 5.0
 
 

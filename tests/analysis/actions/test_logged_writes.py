@@ -168,6 +168,7 @@ def test_a_later_request_or_snapshot_decides_the_deletion_of_a_namespace():
     assert outcomes([SHOP, CART], deletion, write_namespace("shop"), deletion, later=[]) == "uaa"
 
 
+@pytest.mark.essential
 def test_a_service_can_be_deleted_once_and_only_in_its_namespace():
     def delete(namespace="shop", sender=BY_CI):
         return "ServiceRegistrationDeleteByID", {"ID": "s", "Namespace": namespace} | sender
@@ -206,6 +207,7 @@ PURGE = "JobDeregister", {"Namespace": "default", "JobID": "base", "Purge": True
 REGISTRATION = "JobRegister", {"Job": {"Namespace": "default", "ID": "base"}} | BY_CI
 
 
+@pytest.mark.essential
 @pytest.mark.parametrize(
     ("earlier", "write"),
     [
@@ -215,10 +217,12 @@ REGISTRATION = "JobRegister", {"Job": {"Namespace": "default", "ID": "base"}} | 
         pytest.param([PURGE], tag("good", 0), id="purged job"),
         pytest.param([PURGE, REGISTRATION], tag("good", 5), id="newest version"),
         pytest.param([tag("good", 1)], tag("good", 0), id="tag in use"),
+        pytest.param([], tag("saved", 0), id="tag in the snapshot"),
     ],
 )
 def test_the_entries_before_a_gap_prove_no_rejection_after_it(earlier, write):
     state = [put("acl_policies", Name="dev"), put("variables", Namespace="default", Path="db")]
+    state.append(put("job_versions", Namespace="default", ID="base", Version=2, VersionTag={"Name": "saved"}))
     assert outcomes(state, *earlier, write)[-1] == "r"
     assert outcomes(state, *earlier, None, write)[-1] != "r"
 
