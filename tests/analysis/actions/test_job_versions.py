@@ -6,7 +6,7 @@ import snapkit
 from snapkit._internal.model.json_values import from_api
 from snapkit._internal.model.nodes import NodeStub
 from snapkit.analysis.actions.probes import LOOKALIKE
-from snapkit.restore.clients.client_probe import _probe_job as probe_job
+from snapkit.restore.clients.client_probe import _probe_job
 from tests.support import forge, samples
 
 SECOND = 10**9
@@ -104,7 +104,7 @@ NAME = "snapkit-probe-0123abcd"
 
 def probe(**task):
     node = from_api({"ID": "n1", "Datacenter": "dc1", "Drivers": {"docker": {"Healthy": True}}}, NodeStub)
-    job = probe_job(NAME, [node])
+    job = _probe_job(NAME, [node])
     job["TaskGroups"][0]["Tasks"][0] |= task
     return job | {"CreateIndex": 30, "JobModifyIndex": 30, "ModifyIndex": 30, "Version": 0}
 

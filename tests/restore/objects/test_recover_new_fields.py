@@ -13,7 +13,7 @@ from snapkit.client.cluster_errors import ServerError
 from snapkit.restore import recover as module
 from snapkit.restore.objects.api_objects import api_objects
 from snapkit.restore.objects.live_differences import described_differences, differences
-from snapkit.restore.recover import RecoverError, changed_objects, recover
+from snapkit.restore.recover import RecoverError, changed_or_omitted, recover
 from snapkit.snapshot.edit import edited
 from tests.conftest import path_of
 from tests.support import samples
@@ -23,9 +23,9 @@ from tests.support.series_2_1 import of_2_1
 def actions(backup, live, *objects, version=""):
     with snapkit.serve(of_2_1(live), version=version) as cluster, snapkit.open(of_2_1(backup)) as snap:
         client = snapkit.Client(cluster.address, token=cluster.token)
-        selected = objects or changed_objects(client, snap, ["jobs", "node_pools"])
+        selected = objects or changed_or_omitted(client, snap, ["jobs", "node_pools"])
         steps = recover(client, snap, selected, dry_run=True, overwrite=True).step_list
-    return {step.obj.key[-1]: step.action for step in steps if step.action != "same"}
+    return {step.obj.key[-1]: step.action for step in steps if step.action not in ("same", "omit")}
 
 
 @pytest.mark.essential
