@@ -78,7 +78,7 @@ def test_every_other_character_is_protected(case: snapkit.Case) -> None:
                 notes(case)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("cut", [2, 30, 200])
 def test_a_case_file_without_its_end_is_not_shown_as_whole(cut: int, case: snapkit.Case) -> None:
     case.path.write_bytes(case.path.read_bytes()[:-cut])
@@ -86,14 +86,14 @@ def test_a_case_file_without_its_end_is_not_shown_as_whole(cut: int, case: snapk
         notes(case)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_case_file_without_its_beginning_is_not_shown_as_whole(case: snapkit.Case) -> None:
     case.path.write_bytes(b"".join(case.path.read_bytes().splitlines(keepends=True)[1:]))
     with pytest.raises(SnapshotError, match="The entries before number 2 are missing"):
         notes(case)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("other", [b"hello\nworld\n", b"hello", b'{"a":1}\n', b"\x1f\x8b\x00\n\x01", BOM])
 def test_a_file_of_another_kind_is_not_reported_as_altered(other: bytes, case: snapkit.Case) -> None:
     case.path.write_bytes(other)
@@ -101,7 +101,7 @@ def test_a_file_of_another_kind_is_not_reported_as_altered(other: bytes, case: s
         notes(case)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_log_whose_first_line_was_altered_is_reported_as_altered(case: snapkit.Case) -> None:
     case.path.write_bytes(case.path.read_bytes().replace(b"first", b"other"))
     with pytest.raises(ChainError, match="This line or the one before it was altered"):
@@ -111,7 +111,7 @@ def test_a_log_whose_first_line_was_altered_is_reported_as_altered(case: snapkit
         notes(case)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_log_goes_on_after_the_disk_was_full_at_its_first_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,7 +13,7 @@ PASSWORDS = [
 ]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("query", ["", "?sig=Zq8", "?by=ann@example.com&sig=Zq8"])
 @pytest.mark.parametrize("password", PASSWORDS)
 def test_a_source_is_shown_without_its_login_and_query(password: str, query: str) -> None:
@@ -23,13 +23,13 @@ def test_a_source_is_shown_without_its_login_and_query(password: str, query: str
     assert title_of("Reading", f"http://ops:{password}@127.0.0.1:1") == "Reading 127.0.0.1:1"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("url", ["https://host?by=ann@example.com&sig=Zq8", "https://host/a?ann@example.com&sig=Zq8"])
 def test_the_end_of_a_query_is_not_shown_as_a_host(url: str) -> None:
     assert describe(url) == "https://…"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("character", "/?#[")
 def test_an_error_of_a_parser_is_not_quoted(character: str) -> None:
     url = f"ftp://ops:Zq8{character}w0rd@127.0.0.1:1/a.snap"
@@ -39,14 +39,14 @@ def test_an_error_of_a_parser_is_not_quoted(character: str) -> None:
     assert "percent-encode" in raised.value.advice
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_error_keeps_its_reason_but_not_the_decoded_password() -> None:
     with pytest.raises(SourceError) as raised, storage_errors("opened", "ftp://ops:Zq8%2Fw0rd@127.0.0.1:1/a.snap"):
         raise OSError("Login with Zq8/w0rd failed")
     assert "Login with … failed" in str(raised.value)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_unexpected_argument_is_quoted_without_its_login() -> None:
     ran = run("save", "a.snap", "http://ops:Zq8@127.0.0.1:1")
     assert (ran.status, "Unexpected argument 'http://127.0.0.1:1'" in ran.err) == (2, True)

@@ -29,6 +29,8 @@ from tests.archive.small_state import STATE, read
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge
 
+pytestmark = pytest.mark.runs("always")
+
 MEMBERS = forge.members(STATE)
 
 
@@ -50,7 +52,7 @@ def refused(source: Any, kind: type[SnapshotError] = ArchiveError, **kwargs: Any
 # -- valid archives
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_a_real_archive_is_read(archive: str) -> None:
     path = path_of(archive)
@@ -116,7 +118,7 @@ def test_pax_headers_and_gnu_long_names_are_read() -> None:
     assert [m.name for m in found.members] == ["meta.json", "state.bin", "SHA256SUMS"]
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("form", [tarfile.USTAR_FORMAT, tarfile.GNU_FORMAT, tarfile.PAX_FORMAT])
 def test_an_archive_written_by_tarfile_is_read_with_a_warning_about_its_padding(form: int) -> None:
     out = io.BytesIO()
@@ -138,7 +140,7 @@ def test_a_tar_without_end_blocks_is_read(end: bytes) -> None:
     assert read(forge.gzipped(forge.tar(MEMBERS, end)))[1] == STATE
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("trailing", [b"\0", bytes(512), b"x", b"\x1f", b"hello" * 100_000], ids=len)
 def test_bytes_after_the_gzip_stream_are_a_warning(trailing: bytes) -> None:
     whole = forge.archive(STATE)
@@ -166,7 +168,7 @@ def test_an_empty_second_member_with_the_same_name_is_a_warning() -> None:
     assert [(o.check, o.place) for o in found.warnings] == [("archive.member-twice", "state.bin")]
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("size", [1, 511, 512, 513, (1 << 20) - 1024, (1 << 20) - 1, 1 << 20, (1 << 20) + 1, 3 << 20])
 @pytest.mark.parametrize("content", ["zeros", "noise"])
 def test_a_state_of_any_size_is_read(size: int, content: str) -> None:
@@ -270,7 +272,6 @@ def test_an_unreadable_file_is_an_error(tmp_path: Path, monkeypatch: pytest.Monk
     assert "Permission denied" in error.message
 
 
-@pytest.mark.essential
 def test_a_broken_stream_is_an_error() -> None:
     class Breaking(io.BytesIO):
         def read(self, size: int | None = -1) -> bytes:
@@ -333,7 +334,6 @@ def test_a_url_that_fails_while_reading_is_an_error() -> None:
     assert "SlowDown" in refused("breaking://bucket/a.snap", StorageError).message
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "url",
     [
@@ -358,7 +358,7 @@ def test_a_state_file_is_read() -> None:
 # -- files that are not archives
 
 
-@pytest.mark.essential(cases=2)
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize(
     ("data", "hint"),
     [
@@ -380,7 +380,7 @@ def test_the_error_says_what_another_kind_of_file_looks_like(data: bytes, hint: 
     assert error.place.endswith("byte 0")
 
 
-@pytest.mark.essential(cases=2)
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize("archive", ARCHIVES[:1] + ARCHIVES[-1:])
 @pytest.mark.parametrize("part", [0.001, 0.1, 0.5, 0.9, 0.999])
 def test_the_error_says_where_a_truncated_archive_ends(archive: str, part: float) -> None:
@@ -401,7 +401,7 @@ def test_the_error_says_where_an_archive_has_a_flipped_bit() -> None:
 # -- members of the tar
 
 
-@pytest.mark.essential(cases=2)
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize("name", ["x", "../../etc/passwd", "/etc/passwd", "./meta.json", "meta.json.bak", "a" * 90])
 def test_an_extra_member_is_refused_and_never_extracted(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -415,7 +415,6 @@ def test_an_extra_member_is_refused_and_never_extracted(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("name", ["meta.json", "state.bin", "SHA256SUMS"])
 def test_a_missing_member_is_an_error_that_names_it(name: str) -> None:
     error = refused(forge.gzipped(forge.tar(m for m in MEMBERS if m[0] != name)))
@@ -428,7 +427,6 @@ def test_the_answer_of_a_server_names_the_missing_member() -> None:
     assert error.nomad.endswith('file missing for "state.bin"')
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("name", ["meta.json", "state.bin"])
 def test_a_repeated_member_fails_the_hash_check(name: str) -> None:
     twice = next(m for m in MEMBERS if m[0] == name)
@@ -437,7 +435,6 @@ def test_a_repeated_member_fails_the_hash_check(name: str) -> None:
     assert name in error.place
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("name", ["meta.json", "state.bin"])
 def test_a_wrong_hash_is_refused(name: str) -> None:
     changed = [(n, c[:-1] + b" " if n == name else c) for n, c in MEMBERS]
@@ -447,7 +444,6 @@ def test_a_wrong_hash_is_refused(name: str) -> None:
     assert error.place.endswith(f": {name}")
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("sums", "hint"),
     [
@@ -466,7 +462,6 @@ def test_an_invalid_sha256sums_is_refused(sums: bytes, hint: str) -> None:
     assert hint in error.message
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("size", [0, len(STATE) - 1, len(STATE) + 1])
 def test_a_wrong_size_in_meta_json_is_refused(size: int) -> None:
     error = refused(forge.archive(STATE, forge.meta_json(size)))
@@ -475,7 +470,6 @@ def test_a_wrong_size_in_meta_json_is_refused(size: int) -> None:
     assert error.place.endswith("meta.json")
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("meta", "hint"),
     [
@@ -542,7 +536,6 @@ def damaged(data: bytes, at: int, flip: int = 1) -> bytes:
     return data[:at] + bytes([data[at] ^ flip]) + data[at + 1 :]
 
 
-@pytest.mark.essential
 def test_a_damaged_tar_header_is_not_taken_for_the_end() -> None:
     """Python's tarfile stops there without an error."""
     data = forge.tar(MEMBERS)
@@ -556,21 +549,18 @@ def test_a_damaged_tar_header_is_not_taken_for_the_end() -> None:
     assert error.place.endswith("tar byte 1,024")
 
 
-@pytest.mark.essential
 def test_an_empty_block_between_members_is_not_taken_for_the_end() -> None:
     members = [forge.member(*m) for m in MEMBERS]
     error = refused(forge.gzipped(members[0] + bytes(512) + members[1] + members[2] + bytes(1024)))
     assert "empty block" in error.message
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("end", [100, 512, 600, 1024, 1100, 1536, 1540])
 def test_a_truncated_tar_in_a_complete_gzip_stream_is_refused(end: int) -> None:
     error = refused(forge.gzipped(forge.tar(MEMBERS)[:end]))
     assert "tar" in error.place
 
 
-@pytest.mark.essential
 def test_a_negative_size_is_refused() -> None:
     block = bytearray(forge.header("meta.json", 0))
     block[124:136] = b"\xff" * 12
@@ -579,7 +569,6 @@ def test_a_negative_size_is_refused() -> None:
     assert "size" in refused(forge.gzipped(bytes(block) + bytes(1024))).message
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "before",
     [
@@ -602,7 +591,7 @@ def test_a_damaged_extension_header_is_an_error(before: bytes) -> None:
     assert caught.value.place
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("kind", [tarfile.SYMTYPE, tarfile.LNKTYPE, tarfile.DIRTYPE, tarfile.FIFOTYPE, tarfile.CHRTYPE])
 def test_a_link_in_place_of_a_member_is_never_followed(kind: bytes, tmp_path: Path) -> None:
     secret = tmp_path / "secret"
@@ -617,7 +606,6 @@ def test_a_link_in_place_of_a_member_is_never_followed(kind: bytes, tmp_path: Pa
 # -- limits
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("limits", "data", "hint"),
     [
@@ -641,7 +629,6 @@ def test_exceeding_a_limit_is_an_error(limits: Limits, data: bytes, hint: str) -
     assert caught.value.place
 
 
-@pytest.mark.essential
 def test_limits_apply_to_raft_directories_and_state_files_too(tmp_path: Path) -> None:
     folder = raft_copy(tmp_path, "2-77-1")
     for source in (folder, STATE):
@@ -651,7 +638,6 @@ def test_limits_apply_to_raft_directories_and_state_files_too(tmp_path: Path) ->
         read(folder, limits=Limits(document=10))
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("data", "check"),
     [
@@ -668,7 +654,6 @@ def test_a_survey_tells_what_a_server_refuses(data: bytes, check: str) -> None:
     assert [warning.check for warning in found.warnings if warning.refused] == [check]
 
 
-@pytest.mark.essential
 def test_a_decompression_bomb_is_refused() -> None:
     bomb = forge.gzipped(forge.header("state.bin", 65 << 20)) + forge.gzipped(bytes(1 << 20)) * 65
     with pytest.raises(LimitError, match="decompression bomb"):
@@ -687,7 +672,6 @@ def test_read_meta_reads_only_the_beginning_of_the_archive(archive: str) -> None
     assert stream.tell() <= 4096
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("data", "kind"),
     [
@@ -734,7 +718,6 @@ def test_a_raft_directory_is_read_and_its_crc_is_checked(folder: str) -> None:
     assert state == (DATA / folder / "state.bin").read_bytes()
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("folder", RAFT_DIRECTORIES[:1])
 def test_a_raft_directory_with_a_wrong_crc_is_refused(folder: str, tmp_path: Path) -> None:
     copy = tmp_path / "copy"
@@ -747,7 +730,7 @@ def test_a_raft_directory_with_a_wrong_crc_is_refused(folder: str, tmp_path: Pat
     assert error.place.endswith("state.bin")
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("below", ["", "snapshots", "raft/snapshots", "server/raft/snapshots"])
 def test_the_newest_finished_snapshot_below_a_folder_is_read(below: str, tmp_path: Path) -> None:
     above = tmp_path / below
@@ -770,7 +753,6 @@ def test_an_unfinished_snapshot_is_a_warning_that_names_it(tmp_path: Path) -> No
     assert [warning.place for warning in found.warnings] == [str(begun)]
 
 
-@pytest.mark.essential
 def test_a_folder_with_only_unfinished_snapshots_is_refused(tmp_path: Path) -> None:
     raft_copy(tmp_path, "2-9-1795471701682.tmp")
     error = refused(tmp_path, SourceError)
@@ -787,7 +769,6 @@ def test_a_folder_without_a_snapshot_is_refused(tmp_path: Path) -> None:
     assert "Specify one of its snapshots" in refused(tmp_path, SourceError).advice
 
 
-@pytest.mark.essential
 def test_a_wrong_size_in_a_raft_directory_is_refused(tmp_path: Path) -> None:
     raft_copy(tmp_path, "2-9-1795471701682", Size=5)
     error = refused(tmp_path)
@@ -795,19 +776,16 @@ def test_a_wrong_size_in_a_raft_directory_is_refused(tmp_path: Path) -> None:
     assert error.place == f"{tmp_path}: 2-9-1795471701682: meta.json"
 
 
-@pytest.mark.essential
 def test_a_survey_tells_of_a_wrong_crc(tmp_path: Path) -> None:
     found, _ = read(raft_copy(tmp_path, "2-9-1795471701682", CRC="AAAAAAAAAAA="), survey=True)
     assert [warning.check for warning in found.warnings if warning.refused] == ["archive.crc"]
 
 
-@pytest.mark.essential
 def test_members_with_the_same_name_share_the_limit() -> None:
     with pytest.raises(LimitError, match="1,000 allowed"):
         read(forge.gzipped(forge.tar([*MEMBERS, ("meta.json", b" " * 999)])), limits=Limits(document=1_000))
 
 
-@pytest.mark.essential
 def test_an_error_of_the_sink_is_raised() -> None:
     with pytest.raises(RecordError, match="not msgpack"):
         container.read(forge.archive(STATE + b"\x00\xc1"), Framer())
@@ -816,7 +794,6 @@ def test_an_error_of_the_sink_is_raised() -> None:
 # -- gzip
 
 
-@pytest.mark.essential
 def test_the_gzip_trailer_is_checked() -> None:
     data = forge.archive(STATE)
     for i in range(1, 9):  # CRC-32 and length

@@ -18,6 +18,8 @@ from tests.archive.small_state import META, STATE, StateSink, read
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge
 
+pytestmark = pytest.mark.runs("always")
+
 
 def write(target: Path, state: bytes = STATE, **kwargs: bool) -> bytes:
     container.write(target, json.loads(META), [state], len(state), **kwargs)
@@ -49,7 +51,6 @@ def test_writing_what_was_read_gives_the_same_tar(archive: str, tmp_path: Path) 
     assert told(written) == told(original)
 
 
-@pytest.mark.essential
 def test_the_file_has_the_same_layout_as_go_s(tmp_path: Path) -> None:
     data = write(tmp_path / "a.snap")
     assert data[:10] == bytes.fromhex("1f8b08000000000000ff")
@@ -79,7 +80,7 @@ def test_a_state_of_any_size_can_be_read_again(size: int, tmp_path: Path) -> Non
     assert read(tmp_path / "a.snap")[1] == state
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("size", [0, 1, 512, 1_000_000, 3 << 20])
 def test_a_state_of_unknown_size_gives_the_same_tar(size: int, tmp_path: Path) -> None:
     """It is a single gzip member, with a CRC-32 that is combined from its parts."""
@@ -93,7 +94,6 @@ def test_a_state_of_unknown_size_gives_the_same_tar(size: int, tmp_path: Path) -
     assert tar == gzip.decompress(write(tmp_path / "a.snap", state))
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("folder", RAFT_DIRECTORIES[:1])
 def test_an_archive_from_a_raft_directory_has_no_crc(folder: str, tmp_path: Path) -> None:
     found, state = read(DATA / folder)
@@ -103,7 +103,6 @@ def test_an_archive_from_a_raft_directory_has_no_crc(folder: str, tmp_path: Path
     assert again.meta == {k: v for k, v in found.meta.items() if k != "CRC"}
 
 
-@pytest.mark.essential
 def test_the_size_in_meta_json_is_corrected(tmp_path: Path) -> None:
     container.write(tmp_path / "a.snap", {"ID": "1-1-1", "Size": 5}, [STATE], len(STATE))
     assert read(tmp_path / "a.snap")[0].meta["Size"] == len(STATE)
@@ -119,7 +118,6 @@ def test_an_id_without_a_valid_time_is_accepted(snapshot_id: str, tmp_path: Path
     assert read(tmp_path / "a.snap")[1] == STATE
 
 
-@pytest.mark.essential
 def test_an_existing_file_is_replaced_only_with_overwrite(tmp_path: Path) -> None:
     target = tmp_path / "a.snap"
     target.write_bytes(b"precious")
@@ -142,7 +140,6 @@ def test_a_dangling_link_is_not_followed(tmp_path: Path) -> None:
     assert not (tmp_path / "elsewhere").exists()
 
 
-@pytest.mark.essential
 def test_a_file_that_appears_while_writing_is_not_replaced(tmp_path: Path) -> None:
     target = tmp_path / "a.snap"
 
@@ -161,7 +158,6 @@ def test_a_missing_folder_is_an_error(tmp_path: Path) -> None:
         write(tmp_path / "none" / "a.snap")
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("claimed", [len(STATE) - 1, len(STATE) + 1])
 def test_a_state_of_the_wrong_size_is_an_error_and_leaves_no_file(claimed: int, tmp_path: Path) -> None:
     with pytest.raises(ArchiveError, match="not the declared"):
@@ -169,7 +165,7 @@ def test_a_state_of_the_wrong_size_is_an_error_and_leaves_no_file(claimed: int, 
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("error", [KeyboardInterrupt, MemoryError, OSError, SystemExit])
 @pytest.mark.parametrize("overwrite", [False, True])
 def test_an_interrupted_write_leaves_no_file(error: type[BaseException], overwrite: bool, tmp_path: Path) -> None:

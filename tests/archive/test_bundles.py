@@ -22,6 +22,8 @@ from tests.investigate.fleet.series import START, written
 from tests.support import forge
 from tests.support.packed_backups import CONSUL, GNUPG, NOISE, OTHERS, PACKINGS, bundle, day
 
+pytestmark = pytest.mark.runs("always")
+
 SCRIPTS = Path(__file__).with_name("scripts")
 
 
@@ -47,7 +49,7 @@ def test_a_script_s_failed_save_fails(folder, command):
     assert "--salvage" not in ran.out or folder != "failed-curl"
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("others", OTHERS)
 @pytest.mark.parametrize("form", ["plain", "gzip", "xz", "bzip2", "zstd", "zip"])
 def test_a_snapshot_is_found_behind_other_files(form, others, tmp_path):
@@ -68,7 +70,6 @@ def test_a_bundle_with_much_other_data_has_a_note(others, severities):
     assert [finding.severity for finding in findings if finding.check == "archive.bundle"] == severities
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("form", ["plain", "zip"])
 def test_the_error_states_the_limit_on_members(form, monkeypatch):
     monkeypatch.setattr("snapkit.archive.format.targz.MAX_BUNDLE_MEMBERS", 100)
@@ -132,7 +133,7 @@ def test_the_archives_of_a_client_are_no_failed_saves(tmp_path):
     assert run("verify", tmp_path).status == 1
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("path", ["2026-11-0{}/nomad.tgz", "2026/11/0{}/nomad.snap"])
 def test_a_failed_night_in_its_own_directory_belongs_to_the_cluster(path, tmp_path):
     folder = tmp_path / "prod"
@@ -152,7 +153,7 @@ def test_beside_one_backup_only_a_date_joins_a_failed_save_to_its_cluster(direct
     assert ("There is no good backup" in run("fleet", "check", tmp_path).out) == is_apart
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("form", ["plain", "gzip", "zip"])
 @pytest.mark.parametrize(("content", "cause"), [(b"", "empty"), (b"<html>502 Bad Gateway</html>", "HTML")])
 def test_the_error_names_the_failed_save_in_a_bundle(content, cause, form):
@@ -164,7 +165,6 @@ def test_the_error_names_the_failed_save_in_a_bundle(content, cause, form):
             assert snapshot.meta.index == 101
 
 
-@pytest.mark.essential
 def test_a_snapshot_with_unusual_metadata_is_no_bundle():
     with tarfile.open(fileobj=io.BytesIO(day(1))) as tar:
         members = {member.name: tar.extractfile(member).read() for member in tar}
@@ -174,8 +174,7 @@ def test_a_snapshot_with_unusual_metadata_is_no_bundle():
     assert not checks & {"archive.wrapped", "archive.bundle", "archive.limit"}
 
 
-@pytest.mark.repeats(after=2)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize(
     ("others", "suffix", "pattern"),
     [
@@ -195,7 +194,6 @@ def test_pruning_keeps_bundles_and_what_they_would_displace(others, suffix, patt
     assert sorted(file.stem for file in folder.iterdir()) == [f"2026-{number}" for number in range(2, 7)]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("others", "form"),
     [
@@ -215,13 +213,11 @@ def test_a_bundle_with_other_data_is_marked_so_that_it_is_never_pruned(others, f
     assert "archive.bundle" in [warning.check for warning in warnings]
 
 
-@pytest.mark.essential
 def test_a_gzipped_bundle_with_two_stored_archives_is_never_pruned():
     stored = gzip.compress(bundle({"notes": b"\0" + GO_GZIP * 2, "1.snap": day(1)}, "plain"), compresslevel=0)
     assert "archive.bundle" in [warning.check for warning in snapkit.archive.read(stored).warnings]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("name", "content"),
     [
@@ -237,14 +233,12 @@ def test_a_member_that_can_have_secrets_is_named(name, content):
     assert snapkit.archive.read(bundle({name: content, "1.snap": day(1)}, "zip")).doubtful_members == (name,)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("other", [b"text", day(1), gzip.compress(day(1))], ids=["text", "backup", "packed backup"])
 def test_the_files_of_a_snapshot_among_others_are_no_backup(other):
     with pytest.raises(ArchiveError):
         snapkit.archive.read(bundle(dict(forge.members(forge.LITTLE)) | {"other": other}, "zip"))
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(("second", "index"), [(day(2), 102), (b"", 101)], ids=["newer", "failed"])
 def test_the_newest_save_of_a_bundle_is_read_and_the_other_is_reported(second, index):
     found = snapkit.archive.read(bundle({"1.snap": day(1), "2.snap": second}, "zip"))
@@ -252,7 +246,6 @@ def test_the_newest_save_of_a_bundle_is_read_and_the_other_is_reported(second, i
     assert found.warnings[0].leaves_out_saves
 
 
-@pytest.mark.essential
 def test_a_search_keeps_only_a_small_zip_file_in_memory(tmp_path, monkeypatch):
     monkeypatch.setattr(backups_deep_in_tar_zip, "QUICK_SEARCH_IF_SLOW", 10_000)
     written(tmp_path, "1.snap", day(1))
@@ -267,13 +260,11 @@ def test_a_directory_suggests_no_old_backup():
     assert "nomad-2026" not in caught.value.advice
 
 
-@pytest.mark.essential
 def test_a_carriage_return_ends_no_line_of_the_checksums():
     report = snapkit.verify(SCRIPTS / "checksums-with-cr.snap")
     assert [finding.check for finding in report.finding_list if finding.severity == "error"] == ["archive.sums"]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("end", "is_accepted"),
     [("\r", True), ("\xa0", True), ("\x1c", False), (" " * 65_460, True), (" " * 65_461, False)],

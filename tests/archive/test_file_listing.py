@@ -8,7 +8,7 @@ import pytest
 from snapkit.archive.io.file_listing import BackupAccess, linked_files, list_files
 from snapkit.errors import SnapshotError, SourceError
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 ACCESS = BackupAccess(b"")
 URL = "s3://me:hunter2@backups/a.snap"

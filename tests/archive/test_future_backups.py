@@ -11,6 +11,8 @@ from snapkit.runbooks.engine.backup_listing import backups_to_try
 from tests.cli import run
 from tests.investigate.fleet.series import HERE, made, written
 
+pytestmark = pytest.mark.runs("always")
+
 #: The backups in their true order: the days from now in which each is dated, its index, and its servers.
 SERIES = {
     "the oldest is in the future": [(400, 100, "a"), (-2, 200, "a"), (-1, 300, "a")],
@@ -33,7 +35,6 @@ def write_series(folder, name):
     ]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("name", SERIES)
 def test_the_newest_backup_is_the_last_that_was_taken(name, tmp_path):
     files = write_series(tmp_path, name)
@@ -45,7 +46,7 @@ def test_the_newest_backup_is_the_last_that_was_taken(name, tmp_path):
     assert Days(files, None, serve=None).chosen.source == files[-1]
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", list(SERIES)[:5])
 def test_a_series_is_in_its_true_order(name, tmp_path):
     files = write_series(tmp_path, name)

@@ -13,6 +13,8 @@ from tests.cli import run
 from tests.investigate.fleet.series import HERE, START, THERE, made, written
 from tests.support.packed_backups import GNUPG, day
 
+pytestmark = pytest.mark.runs("always")
+
 AGE = b"age-encryption.org/v1\n-> X25519 " + b"A" * 43 + b"\n"
 
 
@@ -42,7 +44,6 @@ def test_a_pattern_matches_what_glob_matches(pattern, tmp_path, monkeypatch):
         assert sorted(map(os.path.normpath, matching_paths(each))) == expected
 
 
-@pytest.mark.essential
 def test_each_directory_is_listed_once_and_by_its_own_name(tmp_path):
     root = tmp_path / "backups"
     backup = written(root / "prod", "1.snap", day(1))
@@ -57,7 +58,7 @@ def test_each_directory_is_listed_once_and_by_its_own_name(tmp_path):
     assert run("verify", root).out.endswith("2 files: 2 OK\n")
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(("depth", "status"), [(1100, 0), (2100, 2)])
 def test_a_deep_tree_ends_in_a_result_or_one_error(depth, status, tmp_path, monkeypatch):
     written(tmp_path / "b", "1.snap", day(1))

@@ -25,6 +25,8 @@ from tests.investigate.fleet.series import HERE, START, made, written
 from tests.support import forge
 from tests.support.packed_backups import CONSUL
 
+pytestmark = pytest.mark.runs("always")
+
 
 def night(number):
     return made(HERE, START + timedelta(days=number), 100 * number)
@@ -49,7 +51,7 @@ def history(chance):
     return [*backups, misdated, made(HERE, time + timedelta(days=1), index + 2, servers)]
 
 
-@pytest.mark.essential(cases=2)
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize("seed", range(20))
 def test_the_order_does_not_depend_on_names_or_modification_times(seed, tmp_path):
     chance = random.Random(seed)
@@ -125,7 +127,6 @@ def test_an_unreadable_backup_that_is_older_by_its_name_is_only_named(name, kind
     assert f"Not read: {old} (older by its name)." in " ".join(result.err.split())
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("kind", UNREADABLE)
 @pytest.mark.parametrize("name", ["old.snap", "nomad-20990101T020000Z-100.snap", "nomad-2099-01-01.snap", "{day}.snap"])
 def test_an_unreadable_backup_that_may_be_the_newest_is_refused(name, kind, tmp_path):
@@ -138,7 +139,6 @@ def test_an_unreadable_backup_that_may_be_the_newest_is_refused(name, kind, tmp_
         ClusterBackups(backups_of(str(tmp_path), None), None, None)
 
 
-@pytest.mark.essential
 def test_recover_takes_no_backup_that_is_older_than_an_unreadable_one(tmp_path):
     first, _, last = (
         str(written(tmp_path, f"2020010{number}.snap", data))

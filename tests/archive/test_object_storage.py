@@ -21,7 +21,7 @@ from snapkit.archive.io.object_storage import (
 )
 from snapkit.errors import LimitError, SourceError
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 SECRET = "hunter2"
 

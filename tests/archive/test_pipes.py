@@ -18,6 +18,8 @@ from hypothesis import strategies as st
 
 from snapkit.archive.io.pipes import Consumer, WriterAbortedError, in_background, prefetch, stream_from
 
+pytestmark = pytest.mark.runs("always")
+
 LONG = os.urandom(1 << 20)  # larger than a pipe and its buffers
 
 
@@ -65,19 +67,16 @@ def test_all_data_arrives_in_both_directions(pieces: list[bytes], size: int) -> 
         assert stream.read(1) == b""
 
 
-@pytest.mark.essential
 def test_an_error_of_the_consumer_is_raised_by_write() -> None:
     with Consumer(fail) as consumer, pytest.raises(ValueError, match="full"):
         consumer.write(100 * LONG)
 
 
-@pytest.mark.essential
 def test_a_consumer_that_stops_reading_early_is_an_error() -> None:
     with Consumer(lambda stream: stream.read(10)) as consumer, pytest.raises(RuntimeError, match="ended before"):
         consumer.write(100 * LONG)
 
 
-@pytest.mark.essential
 def test_a_late_error_of_the_consumer_is_raised_by_result() -> None:
     with Consumer(fail) as consumer:
         consumer.write(b"little")
@@ -85,7 +84,6 @@ def test_a_late_error_of_the_consumer_is_raised_by_result() -> None:
             consumer.result()
 
 
-@pytest.mark.essential
 def test_the_consumer_learns_that_the_writer_was_interrupted() -> None:
     ended: list[object] = []
 

@@ -14,6 +14,8 @@ from snapkit.errors import LimitError, RecordError, SnapshotError
 from tests.support import forge
 from tests.support.msgpack_trees import TREES
 
+pytestmark = pytest.mark.runs("always")
+
 
 def frame(data: bytes, step: int = 1 << 20, limits: Limits = DEFAULT_LIMITS) -> Framer:
     framer = Framer(limits)
@@ -23,7 +25,7 @@ def frame(data: bytes, step: int = 1 << 20, limits: Limits = DEFAULT_LIMITS) -> 
     return framer
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @given(st.lists(st.tuples(st.integers(0, 255), TREES), max_size=8), st.integers(1, 50))
 def test_records_are_found_for_any_chunk_size(records: list[tuple[int, Any]], step: int) -> None:
     packed = [(byte, forge.pack(value)) for byte, value in records]
@@ -50,7 +52,7 @@ def test_the_header_can_be_any_map(header: bytes) -> None:
     assert framer.tallies[0].bytes == len(header) + 2
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("first", [b"\x00", b"\x90", b"\xc0", b"\xa1", b"\x1f", b"\xff"])
 def test_a_state_that_does_not_start_with_a_map_is_refused(first: bytes) -> None:
     with pytest.raises(RecordError) as caught:
@@ -59,7 +61,6 @@ def test_a_state_that_does_not_start_with_a_map_is_refused(first: bytes) -> None
     assert caught.value.place == "state.bin header, byte 0"
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("data", [b"", b"\x81", b"\x81\xa1a"])
 def test_a_state_that_ends_in_its_header_is_an_error(data: bytes) -> None:
     with pytest.raises(RecordError) as caught:
@@ -68,7 +69,6 @@ def test_a_state_that_ends_in_its_header_is_an_error(data: bytes) -> None:
     assert caught.value.place == "state.bin header, byte 0"
 
 
-@pytest.mark.essential
 def test_a_state_that_ends_inside_a_record_is_an_error_that_names_it() -> None:
     data = forge.state(forge.record(2, {"Key": "a", "Value": 1}), forge.record(0, {"ID": "abc"}))
     second = len(forge.state(forge.record(2, {"Key": "a", "Value": 1})))
@@ -79,7 +79,6 @@ def test_a_state_that_ends_inside_a_record_is_an_error_that_names_it() -> None:
         assert caught.value.advice
 
 
-@pytest.mark.essential
 def test_invalid_msgpack_is_an_error_that_names_the_record() -> None:
     with pytest.raises(RecordError, match=r"not msgpack at byte \d+") as caught:
         frame(forge.state(forge.record(2, {}), forge.record(69, b"\xc1")))
@@ -99,7 +98,7 @@ def test_a_record_that_claims_4_gb_is_refused_as_truncated(claim: bytes) -> None
     assert caught.value.place == "state.bin record 1 (Node), byte 1"
 
 
-@pytest.mark.essential(cases=3)
+@pytest.mark.runs("always", cases=3)
 @pytest.mark.parametrize("step", [1, 700, 1 << 20])
 @pytest.mark.parametrize(
     "value",
@@ -115,14 +114,14 @@ def test_a_record_above_the_size_limit_is_refused(value: Any, step: int) -> None
     assert caught.value.advice
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("step", [1, 700, 1 << 20])
 def test_records_below_the_size_limit_are_accepted(step: int) -> None:
     data = forge.state(*(forge.record(0, {"ID": "x" * 1_900}) for _ in range(20)))
     assert frame(data, step, Limits(record=2_000)).tallies[0].count == 20
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @given(st.binary(max_size=200), st.integers(1, 20))
 @example(b"\x80" + b"\0" * 100, 3)
 def test_random_bytes_give_the_same_records_or_error_for_any_chunk_size(data: bytes, step: int) -> None:
@@ -135,7 +134,6 @@ def test_random_bytes_give_the_same_records_or_error_for_any_chunk_size(data: by
     assert outcome(step) == outcome(1000) != ""
 
 
-@pytest.mark.essential
 def test_too_many_records_are_refused() -> None:
     data = b"\x80" + b"\0\xc0" * 100
     assert frame(data, 7, Limits(records=100)).tallies[0].count == 100
@@ -143,14 +141,12 @@ def test_too_many_records_are_refused() -> None:
         frame(data, 7, Limits(records=99))
 
 
-@pytest.mark.essential
 def test_a_long_record_is_refused_before_its_end() -> None:
     data = forge.state(forge.record(0, {"ID": "x" * 5_000}))
     with pytest.raises(LimitError):
         Framer(Limits(record=2_000)).write(data[:-1])
 
 
-@pytest.mark.essential
 def test_one_record_with_too_many_values_is_refused_even_if_it_is_not_dense() -> None:
     with pytest.raises(LimitError, match="more than 10 lists and maps"):
         frame(forge.state(forge.record(0, {"Events": [{"Type": "x" * 50}] * 20})), limits=Limits(values=10))

@@ -28,6 +28,8 @@ from tests.archive.small_state import StateSink
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import capped, forge
 
+pytestmark = pytest.mark.runs("always")
+
 SMALL = [name for name in ARCHIVES if name.startswith(("v0.12.12", "v1.4.14"))]
 
 
@@ -82,7 +84,7 @@ def records_within(whole: list[bytes], size: int) -> int:
 # -- truncated sources
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_truncated_archive_gives_every_record_before_the_cut() -> None:
     dice = random.Random(1)
     for _ in range(150):
@@ -114,7 +116,7 @@ def test_a_truncated_archive_gives_every_record_before_the_cut() -> None:
         )
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("share", [0.25, 0.5, 0.75])
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_half_an_archive_gives_half_of_the_records_and_names_the_lost_tables(name: str, share: float) -> None:
@@ -174,8 +176,7 @@ def damaged(data: bytes, damage: Callable[[bytearray, random.Random], None], dic
     return bytes(spoilt)
 
 
-@pytest.mark.repeats(after=3)
-@pytest.mark.essential(cases=3)
+@pytest.mark.runs("always", cases=3)
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_a_damaged_archive_gives_no_altered_record(
     damage: Callable[[bytearray, random.Random], None],
@@ -195,8 +196,7 @@ def test_a_damaged_archive_gives_no_altered_record(
     assert given > 5, "more than a tenth of all"
 
 
-@pytest.mark.repeats(after=2)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_a_state_with_a_wrong_checksum_gives_no_altered_record(
     damage: Callable[[bytearray, random.Random], None], tmp_path: Path
@@ -233,7 +233,6 @@ def raft_directory(folder: Path, state: bytes, spoilt: bytes) -> Path:
     return folder
 
 
-@pytest.mark.essential
 def test_records_after_a_lost_sector_are_found() -> None:
     _, state, whole = original("v1.4.14/tuesday")
     middle = len(state) // 2 // 512 * 512
@@ -251,7 +250,6 @@ def test_records_after_a_lost_sector_are_found() -> None:
     assert str(account).startswith(f"{len(given)} records, {account.bytes_kept:,} bytes of an unknown total; ")
 
 
-@pytest.mark.essential
 def test_unverified_records_are_returned_only_on_request() -> None:
     """A byte of a text is changed: no record boundary moves, and the checksum does not say where the change is."""
     state = forge.state(*(forge.record(2, {"Key": f"table-{i}", "Value": i}) for i in range(99)))
@@ -264,7 +262,6 @@ def test_unverified_records_are_returned_only_on_request() -> None:
     assert "99 of the records MAY BE ALTERED" in str(account)
 
 
-@pytest.mark.essential
 def test_metadata_that_the_damage_may_have_altered_is_left_out() -> None:
     """Only gzip's checksum shows the damage. It can be anywhere, also in meta.json."""
     meta, state, _ = forge.members(forge.state(*(forge.record(2, {"Key": f"t-{i}", "Value": i}) for i in range(9))))
@@ -284,7 +281,6 @@ META, _, SUMS = MEMBERS
 PAX_STATE = forge.pax(path="state.bin", size=str(len(STATE))) + forge.header("x", 0) + STATE + bytes(-len(STATE) % 512)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "data",
     [
@@ -326,7 +322,6 @@ def test_an_intact_state_is_recovered_completely(data: bytes) -> None:
     assert str(account) == f"50 records, {len(STATE):,} of {len(STATE):,} bytes (why)"
 
 
-@pytest.mark.essential
 def test_a_tar_that_was_cut_before_it_was_compressed_gives_the_records_before_the_cut() -> None:
     _, account, got = salvaged(forge.gzipped(forge.tar(MEMBERS)[:2000]))
     assert STATE.startswith(got)
@@ -334,14 +329,13 @@ def test_a_tar_that_was_cut_before_it_was_compressed_gives_the_records_before_th
     assert account.records > 10
 
 
-@pytest.mark.essential
 def test_a_wrong_size_in_meta_json_does_not_make_a_cut_state_complete() -> None:
     members = forge.members(STATE, meta=forge.meta_json(300))
     _, account, _ = salvaged(forge.gzipped(forge.tar(members)[:2000]))
     assert (account.evidence, account.bytes_total) == ("cut", len(STATE))
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_no_real_record_is_judged_implausible(name: str) -> None:
     _, state, whole = original(name)
@@ -352,7 +346,7 @@ def test_no_real_record_is_judged_implausible(name: str) -> None:
     ]
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_each_record_is_found_from_the_one_before(name: str) -> None:
     """A search that starts inside a record finds the start of the next one, and no false start before it."""
@@ -363,7 +357,6 @@ def test_each_record_is_found_from_the_one_before(name: str) -> None:
         assert scanner._resynchronize(here + 1) == following
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("sums", [[], [("SHA256SUMS", forge.sums(("state.bin", STATE)))]], ids=["CRC", "SHA256SUMS"])
 def test_a_wrong_checksum_in_a_directory_proves_no_record(sums: list[tuple[str, bytes]], tmp_path: Path) -> None:
     folder = raft_directory(tmp_path / "copy", STATE, STATE.replace(b"table-20", b"Table-20"))
@@ -373,7 +366,6 @@ def test_a_wrong_checksum_in_a_directory_proves_no_record(sums: list[tuple[str, 
     assert (account.records, account.suspect) == (0, 50)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("limits", [Limits(total=1_000), Limits(records=10)], ids=["total", "records"])
 def test_limits_apply_to_a_salvage(limits: Limits) -> None:
     with pytest.raises(LimitError):
@@ -384,7 +376,6 @@ LONG = forge.state(*(forge.record(2, {"Key": f"table-{i}", "Value": i}) for i in
 LONG_TAR = forge.tar(forge.members(LONG[:6_000] + b"\xc1" * 40 + LONG[6_040:]))
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "data",
     [
@@ -400,7 +391,6 @@ def test_a_sign_of_other_damage_shows_that_an_archive_is_not_only_truncated(data
     assert (account.records, account.evidence) == (0, "")
 
 
-@pytest.mark.essential
 def test_the_records_shortly_before_damaged_compression_are_suspect() -> None:
     damage = gzip.compress(LONG_TAR, compresslevel=0).index(b"\xc1" * 40)
     _, account, _ = salvaged(gzip.compress(LONG_TAR, compresslevel=0)[: damage + 40])
@@ -408,19 +398,16 @@ def test_the_records_shortly_before_damaged_compression_are_suspect() -> None:
     assert account.bytes_kept < 6_000 - 1_024
 
 
-@pytest.mark.essential
 def test_gzip_proves_no_size_if_the_tar_header_is_damaged() -> None:
     tar = forge.member("meta.json", forge.meta_json(300)) + b"\xff" * 512 + STATE
     assert salvaged(forge.gzipped(tar))[1].evidence != "sum"
 
 
-@pytest.mark.essential
 def test_metadata_after_the_state_is_not_trusted() -> None:
     found, account, _ = salvaged(forge.gzipped(forge.tar([MEMBERS[1], META], end=b""))[:-8])
     assert (found.meta, account.records) == ({}, 50)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "tail",
     [b"\x02\xdc\x01\x00", b"\xc1\xc1" + forge.record(2, {"Key": "a", "Value": 1, "Odd": 1}) * 2],
@@ -430,20 +417,17 @@ def test_garbage_is_taken_neither_for_a_cut_nor_for_records(tail: bytes) -> None
     assert records(salvaged(STATE + tail)[2]) == records(STATE)[:-1]
 
 
-@pytest.mark.essential
 def test_a_salvage_stops_at_a_decompression_bomb() -> None:
     with pytest.raises(LimitError, match="decompression bomb"):
         salvaged(forge.gzipped(forge.header("state.bin", 65 << 20)) + forge.gzipped(bytes(1 << 20)) * 65)
 
 
-@pytest.mark.essential
 def test_a_wrapper_is_removed_in_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit.archive.io.spool.IN_MEMORY", 0)
     monkeypatch.delattr("tempfile.TemporaryFile")
     assert salvaged(b"\r\n" + STATE[:-1])[1].records == 49
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("limits", [Limits(record=1_500), Limits(values=50)], ids=["record", "values"])
 def test_a_record_above_a_limit_is_not_salvaged(limits: Limits) -> None:
     large = forge.record(0, {"ID": "n", "Events": [{"Message": "a message of the node"}] * 60})
@@ -453,7 +437,7 @@ def test_a_record_above_a_limit_is_not_salvaged(limits: Limits) -> None:
 # -- raft directories, streams, and sources without any record
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", RAFT_DIRECTORIES)
 def test_a_raft_directory_without_meta_json_is_read_as_a_state_file(name: str, tmp_path: Path) -> None:
     state = (DATA / name / "state.bin").read_bytes()
@@ -477,7 +461,6 @@ def test_a_stream_can_be_read_twice(tmp_path: Path) -> None:
             source.close()
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("data", [b"", b"\x1f\x8b", b"<html>", b"\x80", b"\x80\x00", forge.archive(STATE)[:200]])
 def test_a_source_without_any_record_is_an_error(data: bytes) -> None:
     with pytest.raises((ArchiveError, RecordError)) as caught:
@@ -501,7 +484,7 @@ def test_a_folder_with_unreadable_files_is_an_error(tmp_path: Path) -> None:
             open_snapshot(longest, salvage=salvage_)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_limits_stop_decompression_bombs() -> None:
     bomb = forge.gzipped(forge.tar([("state.bin", bytes(100 << 20))]))[:-8]
     with pytest.raises(LimitError):
@@ -559,7 +542,7 @@ CUT_MEANWHILE = """
 """
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_truncating_a_file_while_it_is_read_does_not_kill_the_process() -> None:
     """A memory-mapped file would raise SIGBUS."""
     assert capped.run(CUT_MEANWHILE) == "True True\n"

@@ -19,6 +19,8 @@ from tests._internal.raftlog.servers import data_directory
 from tests.cli import failed, output_of, run
 from tests.conftest import DATA, RAFT_DIRECTORIES
 
+pytestmark = pytest.mark.runs("always")
+
 
 @pytest.fixture
 def no_hang() -> Iterator[None]:
@@ -37,7 +39,6 @@ def folder(tmp_path: Path) -> Path:
     return Path(shutil.copytree(DATA / RAFT_DIRECTORIES[0], tmp_path / "copy"))
 
 
-@pytest.mark.essential
 @pytest.mark.usefixtures("no_hang")
 @pytest.mark.parametrize("name", [archive.META, archive.STATE])
 @pytest.mark.parametrize("kind", ["pipe", "device", "link"])
@@ -59,8 +60,7 @@ def test_the_name_of_a_raft_folder_can_have_any_characters(folder: Path) -> None
         assert snapshot.archive.kind == "raft directory"
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("server", "log", "later"), [("v2.0.5", "raft.db", 11), ("v2.0.5-wal", "wal", 26)])
 def test_a_note_counts_the_writes_that_are_only_in_the_log(server: str, log: str, later: int, tmp_path: Path) -> None:
     whole = data_directory(server)
@@ -84,7 +84,7 @@ def test_a_server_without_a_snapshot_has_its_state_only_in_the_log(tmp_path: Pat
         snapkit.open(tmp_path / "young")
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("command", ["inspect", "verify", "save"])
 def test_errors_do_not_show_credentials_in_a_url(command: str) -> None:
     pytest.importorskip("s3fs")
@@ -93,7 +93,6 @@ def test_errors_do_not_show_credentials_in_a_url(command: str) -> None:
     assert "SECRETWORD" not in text
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "change", [{"CRC": "AAAAAAAAAAA="}, {"CRC": None}, {"Version": 2}, {"ID": "1-1-1"}, {"Index": 1}], ids=str
 )
@@ -105,7 +104,6 @@ def test_a_server_loads_no_damaged_state(change: dict[str, object], tmp_path: Pa
     assert loaded_state(DataDirectory(tmp_path).saved_states()) is None
 
 
-@pytest.mark.essential
 def test_a_link_in_place_of_a_small_file_is_not_followed(tmp_path: Path) -> None:
     (tmp_path / "secret").write_text("hunter2")
     (tmp_path / "node-id").symlink_to("secret")
@@ -113,14 +111,12 @@ def test_a_link_in_place_of_a_small_file_is_not_followed(tmp_path: Path) -> None
         read_small_file(tmp_path / "node-id")
 
 
-@pytest.mark.essential
 def test_a_server_tries_only_two_states() -> None:
     damaged, intact = (SavedState(Path("1-1-1"), {"Index": 1}, damage) for damage in ("damaged", ""))
     assert loaded_state([damaged, intact]) is intact
     assert loaded_state([damaged, damaged, intact]) is None
 
 
-@pytest.mark.essential
 def test_neither_an_unfinished_nor_an_unreadable_state_is_called_damaged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -135,7 +131,6 @@ def test_neither_an_unfinished_nor_an_unreadable_state_is_called_damaged(
         DataDirectory(tmp_path).saved_states()
 
 
-@pytest.mark.essential
 def test_a_small_file_is_read_up_to_a_limit(tmp_path: Path) -> None:
     (tmp_path / "node-id").write_bytes(bytes(MAX_SMALL_FILE + 1))
     assert len(read_small_file(tmp_path / "node-id") or "") == MAX_SMALL_FILE

@@ -15,6 +15,8 @@ from snapkit.archive.io.spool import Spool
 from snapkit.errors import LimitError, SnapshotError
 from tests.conftest import path_of
 
+pytestmark = pytest.mark.runs("always")
+
 DATA = bytes(range(256)) * 4
 
 
@@ -33,7 +35,7 @@ def filled(in_memory: int, monkeypatch: pytest.MonkeyPatch, step: int = 100) -> 
     return store
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("in_memory", [0, 1, 99, 100, 101, len(DATA) - 1, len(DATA), len(DATA) + 1])
 def test_data_can_be_read_from_memory_and_from_a_file(
     in_memory: int, temporary: Path, monkeypatch: pytest.MonkeyPatch
@@ -47,7 +49,6 @@ def test_data_can_be_read_from_memory_and_from_a_file(
     store.close()
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("when", ["made", "before it is written to"])
 def test_a_store_that_must_stay_in_memory_never_uses_a_file(
     when: str, temporary: Path, monkeypatch: pytest.MonkeyPatch
@@ -71,7 +72,6 @@ def test_an_empty_store_returns_no_bytes() -> None:
     assert Spool().bytes == b""
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("in_memory", [0, 10_000])
 def test_reading_after_close_is_an_error(in_memory: int, monkeypatch: pytest.MonkeyPatch) -> None:
     store = filled(in_memory, monkeypatch)
@@ -103,7 +103,7 @@ def test_close_releases_the_file(temporary: Path, monkeypatch: pytest.MonkeyPatc
     assert open_files() == []
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_snapshot_is_the_same_in_a_file_and_in_memory(monkeypatch: pytest.MonkeyPatch, temporary: Path) -> None:
     path = path_of("every-table/every-table")
     with snapkit.open(path) as in_memory:
@@ -125,7 +125,6 @@ def test_a_refused_archive_leaves_no_file(monkeypatch: pytest.MonkeyPatch, tempo
     assert list(temporary.iterdir()) == []
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("content", [b"", b"less than announced"])
 @pytest.mark.parametrize("spills", [True, False])
 def test_announced_content_goes_to_a_file_at_once_unless_it_must_stay_in_memory(content, spills):
@@ -136,7 +135,6 @@ def test_announced_content_goes_to_a_file_at_once_unless_it_must_stay_in_memory(
         assert store.bytes[:] == content
 
 
-@pytest.mark.essential
 def test_a_derived_store_has_the_same_limit() -> None:
     with pytest.raises(LimitError):
         Spool(4).derive([b"longer"])

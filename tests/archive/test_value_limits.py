@@ -15,6 +15,8 @@ from tests.cli import run
 from tests.conftest import DATA
 from tests.support import forge
 
+pytestmark = pytest.mark.runs("always")
+
 NIL, EMPTY_MAP = b"\xc0", b"\x80"
 
 
@@ -55,8 +57,7 @@ FILES = {
 }
 
 
-@pytest.mark.repeats(after=3)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize("name", FILES)
 def test_too_many_values_are_refused(name):
     data = FILES[name]()
@@ -65,7 +66,7 @@ def test_too_many_values_are_refused(name):
     assert "state.limit" in {finding.check for finding in snapkit.verify(data).finding_list}
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ["between samples", "short records", "one list"])
 def test_inspect_refuses_too_many_values(name, tmp_path):
     (tmp_path / "a.snap").write_bytes(FILES[name]())
@@ -74,14 +75,12 @@ def test_inspect_refuses_too_many_values(name, tmp_path):
     assert "Limits.values" in ran.err
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("name", ["one list", "many lists", "empty maps", "many records", "behind text"])
 def test_each_count_of_values_has_a_limit(name):
     with pytest.raises(LimitError, match=r"Limits\.values"):
         snapkit.open(FILES[name]())
 
 
-@pytest.mark.essential
 def test_no_record_is_parsed_after_the_refusal():
     framer = Framer()
     framer.write(EMPTY_MAP + (b"\x01" + EMPTY_MAP) * 3_000_000)
@@ -101,7 +100,6 @@ def test_few_encrypted_variables_are_counted(monkeypatch):
     assert 10 < len(counted) < 400
 
 
-@pytest.mark.essential
 def test_a_save_or_restore_has_no_limit_on_values():
     source = NamedStream(io.BytesIO(FILES["one list"]()), "a.snap")
     assert check_archive(source).kind == "archive"

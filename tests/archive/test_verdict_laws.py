@@ -11,6 +11,8 @@ from tests.archive import backup_forms as forms
 from tests.archive.backup_forms import BUNDLES, DAMAGES, FILES, FORMS, KEY, NEIGHBOURS, write, write_form
 from tests.cli import run
 
+pytestmark = pytest.mark.runs("always")
+
 
 @pytest.fixture(autouse=True)
 def _in_a_new_directory(tmp_path, monkeypatch):
@@ -70,15 +72,15 @@ def is_provable(form, damage):
     return not ("Raft" in form and damage == "altered meta")  # Raft's CRC covers only state.bin
 
 
-def with_essential(names, *essential):
-    return [pytest.param(name, marks=pytest.mark.essential if name in essential else ()) for name in names]
+def with_always(names, *always):
+    return [pytest.param(name, marks=pytest.mark.runs("always") if name in always else ()) for name in names]
 
 
 # -- the laws
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("form", with_essential(FORMS, "unpacked", "state.bin of Raft"))
+@pytest.mark.runs("ci")
+@pytest.mark.parametrize("form", with_always(FORMS, "unpacked", "state.bin of Raft"))
 def test_damage_that_a_checksum_proves_never_passes(form):
     for damage in DAMAGES:
         if is_provable(form, damage):
@@ -87,14 +89,13 @@ def test_damage_that_a_checksum_proves_never_passes(form):
             assert accepting(write_form(damage, form, damage), unless_it_says=skipped) == {}
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("form", with_essential([form for form in FORMS if "Raft" not in form], "unpacked"))
+@pytest.mark.runs("ci")
+@pytest.mark.parametrize("form", with_always([form for form in FORMS if "Raft" not in form], "unpacked"))
 def test_without_a_checksum_the_verdict_says_so(form):
     assert accepting(write_form("b", form, "no sums"), unless_it_says="no checksum") == {}
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("neighbour", NEIGHBOURS)
 @pytest.mark.parametrize("place", ["b", "b/prod"])
 def test_a_neighbour_hides_no_damage(neighbour, place):
@@ -107,15 +108,15 @@ def test_a_neighbour_hides_no_damage(neighbour, place):
         shutil.rmtree("b")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("bundle", with_essential(BUNDLES, "dates"))
+@pytest.mark.runs("ci")
+@pytest.mark.parametrize("bundle", with_always(BUNDLES, "dates"))
 def test_an_older_member_of_a_bundle_hides_no_newer_one(bundle):
     for damage in ("intact", *DAMAGES):
         write(damage, {"x.tar": forms.tar(BUNDLES[bundle](forms.snap(damage)))})
         assert run("verify", damage, "--level", "archive").status == 1, damage
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("form", FORMS)
 def test_the_intact_form_passes(form):
     expected = set(ENTRIES)

@@ -12,6 +12,8 @@ from snapkit.archive.source import PeekedStream
 from snapkit.errors import SourceError
 from tests.conftest import path_of
 
+pytestmark = pytest.mark.runs("always")
+
 pytest.importorskip("aiohttp")
 
 
@@ -28,7 +30,7 @@ def address(tmp_path):
         server.shutdown()
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_file_can_be_larger_than_one_request_to_a_bucket(address, tmp_path):
     content = bytes(range(256)) * (REQUEST_BYTES // 100)
     (tmp_path / "large").write_bytes(content)

@@ -13,10 +13,8 @@ from tests.browser.driving import CHROMIUM, HOST, WAIT, Lab, running_lab
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
-        if "/tests/browser/" in item.path.as_posix():
-            item.add_marker(pytest.mark.browser)
-            if CHROMIUM is None:
-                item.add_marker(pytest.mark.skip(reason="there is no chromium on this machine"))
+        if "/tests/browser/" in item.path.as_posix() and CHROMIUM is None:
+            item.add_marker(pytest.mark.skip(reason="there is no chromium on this machine"))
 
 
 @pytest.fixture(scope="session")

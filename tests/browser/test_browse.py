@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 from playwright.sync_api import expect
 
 from tests.browser.contrast import faint
@@ -26,7 +25,6 @@ snapkit.browse("data/nightly/intrusion/thursday.snap")
 REPORT = "snapkit.browse(snapkit.verify('data/nightly/intrusion/thursday.snap'), case='case.jsonl')"
 
 
-@pytest.mark.slow
 def test_a_person_browses_changes_a_timeline_and_a_report(lab: Lab, browser) -> None:
     with lab.page(browser, lab.write("browse", SETUP, CHANGES, TIMELINE, REPORT, CLUSTER)) as page:
         use_theme(page, THEMES[0])
@@ -268,7 +266,6 @@ HTML("<p>$a_b$</p>")
 """
 
 
-@pytest.mark.slow
 def test_text_with_dollar_signs_is_not_typeset(lab: Lab, browser) -> None:
     with lab.page(browser, lab.write("math", MATH)) as page:
         run_all(page)

@@ -61,7 +61,6 @@ def run_cells(page: Page) -> list[Locator]:
     return page.locator(f"{PANEL} .jp-CodeCell").all()
 
 
-@pytest.mark.slow
 def test_a_double_click_writes_each_file_once(lab: Lab, browser, tmp_path: Path) -> None:
     (tmp_path / "half.snap").write_bytes((lab.folder / WEEK / "friday.snap").read_bytes()[:20_000])
     cells = [
@@ -93,7 +92,6 @@ def test_a_double_click_writes_each_file_once(lab: Lab, browser, tmp_path: Path)
         assert len(list(lab.folder.glob("half-salvaged*"))) == 1
 
 
-@pytest.mark.slow
 def test_a_double_click_in_the_viewer_writes_one_notebook(lab: Lab, browser) -> None:
     (lab.folder / "clicked").mkdir()
     shutil.copyfile(lab.folder / WEEK / "monday.snap", lab.folder / "clicked/once.snap")

@@ -1,7 +1,6 @@
 """The displays of `why()` and `triage()` in JupyterLab: in both themes, and in an untrusted notebook."""
 
 import nbformat
-import pytest
 from playwright.sync_api import expect
 
 import snapkit
@@ -32,7 +31,6 @@ def check_in_both_themes(page, name):
     return outputs
 
 
-@pytest.mark.slow
 def test_the_displays_lead_with_their_answers(lab, browser):
     with lab.page(browser, lab.write("displays", WHY, TRIAGE)) as page:
         run_all(page)
@@ -40,7 +38,6 @@ def test_the_displays_lead_with_their_answers(lab, browser):
         expect(outputs.first.locator(".sk-down").first).to_have_css("background-color", "rgb(180, 35, 24)")
 
 
-@pytest.mark.slow
 def test_an_untrusted_notebook_shows_them_without_their_style_sheet(lab, browser):
     results = [
         snapkit.why("checkout", *(DATA / "outage").glob("*.snap")),
@@ -56,7 +53,6 @@ def test_an_untrusted_notebook_shows_them_without_their_style_sheet(lab, browser
         expect(outputs.first.get_by_role("cell").last).to_have_text("down")
 
 
-@pytest.mark.slow
 def test_a_table_has_low_rows_and_a_click_selects_a_whole_id(lab, browser):
     code = "import snapkit\n\nsnapkit.open('data/larger/larger.snap').allocs"
     with snapkit.open(DATA / "larger/larger.snap") as snapshot:

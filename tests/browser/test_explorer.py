@@ -6,7 +6,6 @@ import json
 import re
 
 import nbformat
-import pytest
 from playwright.sync_api import expect
 
 from tests.browser.contrast import faint
@@ -24,7 +23,6 @@ LAST_GROUP = "a-much-longer-name"
 LOCAL_TIME = re.compile(r"^2026-11-23T22:\d\d:\d\d[.\d]*Z\n.+ \(local time\)$")
 
 
-@pytest.mark.slow
 def test_a_person_explores_a_snapshot(lab: Lab, browser) -> None:
     name = lab.write("explore", OPEN, BROWSE)
     with lab.page(browser, name) as page:
@@ -65,7 +63,6 @@ def test_a_person_explores_a_snapshot(lab: Lab, browser) -> None:
 BROKEN = "links => links.filter(link => link.offsetHeight > 30).map(link => link.textContent)"
 
 
-@pytest.mark.slow
 def test_the_overview_stays_readable_beside_an_object_on_a_laptop(lab: Lab, browser) -> None:
     with lab.page(browser, "data/larger") as page:
         page.set_viewport_size({"width": 1440, "height": 900})
@@ -234,7 +231,6 @@ def reopened_without_its_kernel(lab: Lab, browser, name: str) -> None:
         expect(page.locator(".snapkit-static").get_by_text("Management access")).to_be_visible()
 
 
-@pytest.mark.slow
 def test_very_many_allocations_can_be_filtered(lab: Lab, browser) -> None:
     (lab.folder / "many.snap").write_bytes(very_many())
     name = lab.write("many", 'import snapkit\n\nsnapkit.browse("many.snap", at="allocs")')

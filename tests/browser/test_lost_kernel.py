@@ -104,7 +104,6 @@ def test_a_note_outlives_the_shutdown_of_a_viewers_kernel(lab: Lab, browser) -> 
         picture(page, "viewer-back")
 
 
-@pytest.mark.slow
 def test_a_note_outlives_a_restart_from_elsewhere_and_a_reload(lab: Lab, browser) -> None:
     case = write_nights(lab.folder, "reload")
     with lab.page(browser, "reload") as page:
@@ -116,7 +115,6 @@ def test_a_note_outlives_a_restart_from_elsewhere_and_a_reload(lab: Lab, browser
         add_kept_note(viewer, case)
 
 
-@pytest.mark.slow
 def test_a_note_outlives_the_death_of_the_kernel(lab: Lab, browser) -> None:
     case = write_nights(lab.folder, "death")
     with lab.page(browser, "death") as page:
@@ -129,7 +127,6 @@ def test_a_note_outlives_the_death_of_the_kernel(lab: Lab, browser) -> None:
         add_kept_note(viewer, case)
 
 
-@pytest.mark.slow
 def test_a_note_outlives_a_restart_of_the_server(browser, tmp_path: Path) -> None:
     case, port = write_nights(tmp_path, "restart"), free_port()
     with running_lab(tmp_path, tmp_path / "restart", port=port) as lab, lab.page(browser, "restart") as page:
@@ -199,7 +196,6 @@ def page_behind(lab: Lab, browser, path: str) -> Iterator[tuple[Page, Network]]:
             network.shutdown()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("drops", ["requests", "answers"])
 def test_a_click_on_a_failing_connection_is_written_once(lab: Lab, browser, drops: str) -> None:
     case = write_nights(lab.folder, drops)
@@ -222,7 +218,6 @@ def test_a_click_on_a_failing_connection_is_written_once(lab: Lab, browser, drop
     assert notes(case) == ["first", "second"]
 
 
-@pytest.mark.slow
 def test_the_views_of_a_notebook_say_that_its_kernel_is_gone(lab: Lab, browser) -> None:
     case = write_nights(lab.folder, "cells")
     cells = [
@@ -249,7 +244,6 @@ def test_the_views_of_a_notebook_say_that_its_kernel_is_gone(lab: Lab, browser) 
     assert notes(case) == ["first", "second"]
 
 
-@pytest.mark.slow
 def test_a_tab_follows_its_renamed_file(lab: Lab, browser) -> None:
     write_nights(lab.folder, "renamed")
     with lab.page(browser, "renamed/nights") as page:

@@ -71,7 +71,6 @@ RestoreWizard(client, "data/nightly/intrusion/thursday.snap", journal, timeout=5
 NOTEBOOKS = [name for name in sorted(EXPECTED) if PICTURES or not name.startswith(("02", "07", "08"))]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("notebook", NOTEBOOKS)
 def test_a_notebook_runs_and_shows_the_expected_outputs(lab: Lab, browser, notebook: str) -> None:
     with lab.page(browser, f"notebooks/{notebook}.ipynb") as page:
@@ -156,7 +155,6 @@ def test_an_untrusted_notebook_shows_its_stored_outputs(lab: Lab, browser) -> No
         assert faint(outputs) == []
 
 
-@pytest.mark.slow
 def test_a_person_restores_with_the_wizard(lab: Lab, browser) -> None:
     with lab.page(browser, lab.write("wizard", WIZARD)) as page:
         run_all(page)
@@ -189,7 +187,6 @@ def test_a_person_restores_with_the_wizard(lab: Lab, browser) -> None:
         expect(back).to_be_hidden(timeout=60_000)
 
 
-@pytest.mark.slow
 def test_the_wizard_keeps_its_restore_through_a_save_and_a_restart_of_the_kernel(lab: Lab, browser) -> None:
     (lab.folder / "incident").mkdir()
     with snapkit.serve(path_of("v2.0.5/friday")) as cluster:

@@ -14,8 +14,6 @@ from tests.browser.contrast import faint
 from tests.browser.driving import HOST, PANEL, Lab, picture, run_all, running_lab, wait_until_idle
 from tests.conftest import DATA
 
-pytestmark = pytest.mark.slow
-
 LAPTOP = {"width": 1366, "height": 768}
 SNAPSHOT = DATA / "nightly/intrusion/thursday.snap"
 OPEN = f"import snapkit\n\nsnap = snapkit.open({str(SNAPSHOT)!r})\n"

@@ -65,7 +65,6 @@ def test_the_start_page_shows_progress_and_links_to_exercises(lab: Lab, browser:
         expect(page.get_by_role("heading", name="1. What a snapshot is")).to_be_visible()
 
 
-@pytest.mark.slow
 def test_the_clock_ticks_and_the_end_leads_on(lab: Lab, browser: Any, course: str) -> None:
     with lab.page(browser, f"{course}/06-the-drill.ipynb") as page:
         expect(page.locator(".jp-mod-dirty")).to_have_count(0)

@@ -11,6 +11,8 @@ from snapkit.checks import verify
 from snapkit.checks.accept_wrapped_backup import as_backup
 from tests.conftest import path_of
 
+pytestmark = pytest.mark.runs("always")
+
 HEADERS = b"HTTP/1.1 200 OK\r\nContent-Type: application/x-gzip\r\n\r\n"
 
 

@@ -2,7 +2,11 @@
 
 import re
 
+import pytest
+
 from snapkit.checks.registry import read_checks
+
+pytestmark = pytest.mark.runs("always")
 
 #: A command -> what it needs. Without its namespace, Nomad answers that the object does not exist.
 NEEDS = {

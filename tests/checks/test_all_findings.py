@@ -16,6 +16,8 @@ from snapkit.restore.rehearse import RehearsalFindings
 from snapkit.runbooks.verdict import findings_table
 from tests.support import forge
 
+pytestmark = pytest.mark.runs("always")
+
 CHECK = "state.field-type"
 TOTAL = "found 300 times; the first 20 are listed"
 DAMAGED = forge.archive(forge.state(*[forge.record(1, {"Namespace": "default", "ID": 7})] * 300))
@@ -89,7 +91,6 @@ def test_the_findings_of_a_rehearsal_are_a_whole_frame_and_a_short_text() -> Non
     assert str(RehearsalFindings()) == "The rehearsal has no findings."
 
 
-@pytest.mark.essential
 def test_a_negative_limit_is_refused() -> None:
     with pytest.raises(snapkit.SnapshotError, match="can't be negative"):
         snapkit.verify(DAMAGED, most=-1)

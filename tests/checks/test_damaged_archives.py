@@ -14,6 +14,8 @@ from snapkit.findings import Finding
 from tests.conftest import ORACLES, path_of
 from tests.support.damage import BY_NAME, DAMAGES, VERDICTS, damaged, verdict_of
 
+pytestmark = pytest.mark.runs("always")
+
 #: Damages with several findings, and the checks that report them in order. The others have a single check.
 FOLLOWING = json.loads((ORACLES / "findings.json").read_text(encoding="utf-8"))
 TARGET = "2.0.5"  # the release of the server that gave the verdicts
@@ -31,7 +33,6 @@ def new_findings(name: str) -> list[Finding]:
     return [f for f in verify(damaged(damage)).finding_list if (f.check, f.place, f.message) not in base]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("name", [damage.name for damage in DAMAGES])
 def test_each_damage_is_found_first_by_its_own_check(name: str) -> None:
     found = new_findings(name)
@@ -40,7 +41,7 @@ def test_each_damage_is_found_first_by_its_own_check(name: str) -> None:
     assert all(finding.place and finding.message for finding in found)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", [damage.name for damage in DAMAGES])
 def test_verify_reports_an_error_where_a_real_server_refuses(name: str) -> None:
     report = verify(damaged(BY_NAME[name]), TARGET)

@@ -29,6 +29,8 @@ from snapkit.findings import Finding, Report
 from tests.client.raw import http, listening
 from tests.conftest import DATA, path_of
 
+pytestmark = pytest.mark.runs("always")
+
 NOW = datetime(2026, 11, 24, 8, 0, tzinfo=UTC)
 FINDINGS = (Finding("archive.mode", "warning", "its mode", "is \x1b[2J 644", "chmod 600"),)
 
@@ -160,7 +162,6 @@ def test_other_files_and_streams_are_recorded_too(log: Path, tmp_path: Path) -> 
     )
 
 
-@pytest.mark.essential
 def test_only_a_local_copy_of_the_same_snapshot_confirms_a_url(log: Path, snap: Path, tmp_path: Path) -> None:
     add(log, replace(report_of(snap), source="s3://backups/nomad.snap"))
     add(log, report_of(Path(shutil.copy(path_of("v2.0.5/friday"), tmp_path / "other.snap"))))
@@ -169,7 +170,6 @@ def test_only_a_local_copy_of_the_same_snapshot_confirms_a_url(log: Path, snap: 
     assert (bool(check(log)), check(log).verdict) == (True, "intact")
 
 
-@pytest.mark.essential
 @pytest.mark.skipif(sys.platform == "win32", reason="Symbolic links need a privilege on Windows")
 def test_a_raft_log_without_a_hash_is_not_intact(log: Path, tmp_path: Path) -> None:
     file = shutil.copytree(DATA / "who-did-it" / "server", tmp_path / "copy" / "server") / "raft" / "raft.db"
@@ -178,7 +178,6 @@ def test_a_raft_log_without_a_hash_is_not_intact(log: Path, tmp_path: Path) -> N
     assert [(problem.kind, problem.place) for problem in check(log).problems] == [("file-unchecked", str(file))]
 
 
-@pytest.mark.essential
 def test_a_url_gets_one_warning_and_is_not_requested_again(log: Path) -> None:
     with listening(http(b"")) as server:
         for number in range(2):
@@ -193,7 +192,6 @@ def test_a_url_gets_one_warning_and_is_not_requested_again(log: Path) -> None:
     assert "not checked for changes, because entry 2 has no local file" in problem.message
 
 
-@pytest.mark.essential
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no /dev/fd")
 @pytest.mark.parametrize("is_old_entry", [False, True])
 def test_redirected_input_is_not_accused(log: Path, snap: Path, is_old_entry: bool) -> None:
@@ -206,7 +204,6 @@ def test_redirected_input_is_not_accused(log: Path, snap: Path, is_old_entry: bo
     assert kinds(log) == ["file-unchecked"]
 
 
-@pytest.mark.essential
 def test_a_server_without_a_raft_snapshot_is_recorded(log: Path, tmp_path: Path) -> None:
     server = tmp_path / "copy" / "server"
     shutil.copytree(DATA / "who-did-it" / "server", server, ignore=shutil.ignore_patterns("snapshots"))
@@ -290,7 +287,7 @@ TAMPERED: dict[str, tuple[Callable[[Path], object], list[str]]] = {
 }
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("what", TAMPERED)
 def test_altered_evidence_is_detected(what: str, five: Path) -> None:
     tamper, expected = TAMPERED[what]
@@ -299,7 +296,7 @@ def test_altered_evidence_is_detected(what: str, five: Path) -> None:
     assert {problem.severity for problem in check(five)[0]} == {"error"}
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("what", ["one in the middle altered", "the newest altered", "the newest removed"])
 def test_nothing_is_added_to_altered_evidence(what: str, five: Path, snap: Path) -> None:
     TAMPERED[what][0](five)
@@ -411,7 +408,6 @@ def tree(tmp_path: Path) -> Path:
     return tmp_path / "a/tree"
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("left_out", "missing"),
     [("nothing", []), ("friday.snap", ["friday"]), ("two", ["friday"]), ("*.snap", ["monday", "friday"])],
@@ -437,7 +433,6 @@ def test_a_log_that_was_moved_alone_says_that_it_checks_the_originals(tree: Path
         assert kinds(log) == ["file-altered"]
 
 
-@pytest.mark.essential
 @pytest.mark.skipif(sys.platform == "win32", reason="Symbolic links need a privilege on Windows")
 @pytest.mark.parametrize("is_format_2", [False, True])
 def test_a_link_can_move_on_while_its_earlier_targets_stay(log: Path, snap: Path, is_format_2: bool) -> None:
@@ -493,7 +488,6 @@ def test_evidence_is_never_written_to_the_folder_of_a_snapshot(snap: Path) -> No
     assert not snap.with_name("evidence.jsonl").exists()
 
 
-@pytest.mark.essential
 def test_a_file_that_was_replaced_and_verified_again_is_an_error(log: Path, snap: Path) -> None:
     add(log, report_of(snap))
     shutil.copyfile(path_of("v2.0.5/tuesday"), snap)
@@ -512,8 +506,7 @@ def write_some(job: tuple[str, str, int]) -> list[int]:
     return [add(Path(log), report_of(Path(snap)), number=100 * writer + n).number for n in range(4)]
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("processes", [False, True], ids=["threads", "processes"])
 def test_several_writers_create_a_single_chain(log: Path, snap: Path, processes: bool) -> None:
     jobs = [(str(log), str(snap), writer) for writer in range(4)]

@@ -8,6 +8,8 @@ import snapkit
 from tests.conftest import path_of
 from tests.support import agents, samples
 
+pytestmark = pytest.mark.runs("always")
+
 
 def deletions(source):
     findings = snapkit.verify(source).finding_list
@@ -70,7 +72,6 @@ def index_warnings(source):
     return [finding.place for finding in snapkit.verify(source).finding_list if finding.check == "state.index-table"]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("jobs_row", "versions_row", "is_accused"),
     [(31, 34, False), (31, 36, False), (30, 34, True), (31, 31, True)],
@@ -83,7 +84,6 @@ def test_only_a_tag_explains_a_job_above_its_index_row(jobs_row, versions_row, i
     assert index_warnings(archive) == ["table indexes, jobs"] * is_accused
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(("has_moved_keys", "expected"), [(True, set()), (False, {"root_key_meta"})])
 def test_root_keys_that_an_upgrade_has_moved_are_not_called_deleted(has_moved_keys, expected):
     keys = [{"KeyID": "k", "CreateIndex": 9, "ModifyIndex": 9}] * has_moved_keys

@@ -4,6 +4,8 @@ import pytest
 
 from snapkit.checks.server.peers import parse_peers_file
 
+pytestmark = pytest.mark.runs("always")
+
 PEERS = '\n[\n  {"id": "a", "address": "10.0.0.1:4647"}\n]\n'
 
 
@@ -11,7 +13,6 @@ def test_blank_lines_around_the_list_are_accepted():
     assert [peer.address for peer in parse_peers_file(PEERS, 3)] == ["10.0.0.1:4647"]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("content", "reason"),
     [

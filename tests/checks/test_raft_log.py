@@ -1,8 +1,12 @@
 """The requests in a Raft log on which a server panics."""
 
+import pytest
+
 from snapkit._internal.raftlog.entries import Entry
 from snapkit._internal.schema.codec import pack
 from snapkit.checks.server.raft_log import malformed
+
+pytestmark = pytest.mark.runs("always")
 
 
 def job_register(job_id):

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from snapkit.checks import verify
 from tests.support import samples
+
+pytestmark = pytest.mark.runs("always")
 
 
 def findings(check: str, tables: dict[str, Any]) -> list[str]:

@@ -9,7 +9,10 @@ from snapkit.restore.rehearse import Rehearsal, RehearsalFindings
 from snapkit.runbooks.verdict import Verdict
 from tests.conftest import path_of
 
-pytestmark = [pytest.mark.essential, pytest.mark.filterwarnings("error::DeprecationWarning", "error::RuntimeWarning")]
+pytestmark = [
+    pytest.mark.runs("always"),
+    pytest.mark.filterwarnings("error::DeprecationWarning", "error::RuntimeWarning"),
+]
 
 ERROR = Finding("check.job-down", "error", "", "A job is down.", "")
 

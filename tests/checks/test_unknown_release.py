@@ -8,7 +8,7 @@ import snapkit
 from tests._internal.raftlog.disks import raft_db, unpacked
 from tests.support import samples
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 NEWER = "2.4.0"
 

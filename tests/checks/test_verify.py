@@ -35,6 +35,8 @@ from snapkit.snapshot.salvage import write_salvaged
 from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, ROOT, path_of
 from tests.support import damage, forge, samples
 
+pytestmark = pytest.mark.runs("always")
+
 FRIDAY = path_of("v2.0.5/friday")
 
 
@@ -97,7 +99,7 @@ EXPECTED_FINDINGS: dict[str, dict[str, set[str]]] = {
 }
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("archive", EXPECTED_FINDINGS)
 def test_a_real_archive_is_ok_and_each_finding_has_an_explanation(archive: str, private: Callable[[str], Path]) -> None:
     report = verify(private(archive))
@@ -218,7 +220,6 @@ def test_capabilities_that_the_target_does_not_know_are_a_warning() -> None:
         assert "target.unknown-capability" not in {f.check for f in verify(data, target).finding_list}
 
 
-@pytest.mark.essential
 def test_a_digest_is_checked(private: Callable[[str], Path]) -> None:
     path = private("v2.0.5/monday")
     right = hashlib.sha256(path.read_bytes())
@@ -228,7 +229,6 @@ def test_a_digest_is_checked(private: Callable[[str], Path]) -> None:
     assert findings_of(verify(path, digest="0" * 64), "error") == {("archive.digest", "")}
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("kind", ["URL", "stream"])
 def test_the_digest_of_a_source_that_is_read_only_once_is_checked(kind: str) -> None:
     def errors(digest: str) -> set[tuple[str, str]]:
@@ -255,7 +255,6 @@ def test_a_server_restores_no_bare_state_but_the_archive_that_snapkit_writes_of_
     assert {f.severity for f in verify(tmp_path / "new.snap").finding_list} == {"note"}
 
 
-@pytest.mark.essential
 def test_against_detects_another_cluster_and_an_older_state() -> None:
     friday, monday = FRIDAY, path_of("v2.0.5/monday")
     assert "archive.against" not in {f.check for f in verify(friday, against=monday).finding_list}
@@ -263,7 +262,6 @@ def test_against_detects_another_cluster_and_an_older_state() -> None:
     assert "archive.against" in {f.check for f in verify(friday, against=path_of("v1.8.4/monday")).finding_list}
 
 
-@pytest.mark.essential
 def test_against_accepts_the_lower_term_of_new_servers() -> None:
     before = damage.meta(Term=9)(path_of("v2.0.5/monday").read_bytes())
     assert "archive.against" not in {f.check for f in verify(FRIDAY, against=before).finding_list}
@@ -285,7 +283,6 @@ def test_the_age_is_reported_on_request(private: Callable[[str], Path]) -> None:
     assert (finding.check, finding.severity, finding.message) == ("archive.age", "note", "The snapshot is 3.0 days old")
 
 
-@pytest.mark.essential
 def test_a_file_that_others_can_read_is_reported(private: Callable[[str], Path], public_path: Path) -> None:
     path = Path(shutil.copy(private("v2.0.5/monday"), public_path))
     assert verify(path).finding_list == ()
@@ -389,7 +386,7 @@ def speckled() -> tuple[bytes, list[str]]:
     return b"".join(pieces), places
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @settings(max_examples=20, deadline=None)
 @given(st.lists(st.integers(1, 20_000), min_size=1, max_size=5))
 @example([1 << 20])
@@ -421,7 +418,7 @@ def test_on_records_gets_all_records_without_record_checks() -> None:
         assert counts == Counter(snap.type_bytes)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_verify_restores_thread_and_garbage_collector_settings() -> None:
     before = sys.getswitchinterval()
     with ThreadPoolExecutor(4) as pool:
@@ -436,7 +433,7 @@ def test_verify_restores_thread_and_garbage_collector_settings() -> None:
 EXTENSION = b"\xc7\x03\xff\1\2\3"  # a timestamp of three bytes, which msgpack does not have
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("record", "check"),
     [

@@ -98,7 +98,7 @@ def content(path: Path) -> bytes:
     return b"".join(file.read_bytes() for file in files)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("target", ["x.csv", "x.jsonl", "x.sqlite", "x.duckdb", "folder"])
 def test_secrets_are_masked_by_default(target: str, tmp_path: Path) -> None:
     only = ["--table", "acl_tokens"]
@@ -140,7 +140,7 @@ def test_only_the_owner_can_read_exported_files(target: str, tmp_path: Path) -> 
 # -- existing files and errors
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("target", ["x.csv", "x.jsonl", "x.parquet", "x.sqlite", "x.duckdb", "folder"])
 def test_an_existing_file_is_not_replaced(target: str, tmp_path: Path) -> None:
     (tmp_path / target).write_text("mine")
@@ -162,7 +162,7 @@ def test_overwrite_replaces_a_file(form: str, tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [dest]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_existing_folder_is_never_replaced(tmp_path: Path) -> None:
     (tmp_path / "folder").mkdir()
     (tmp_path / "folder" / "mine").touch()

@@ -42,8 +42,7 @@ def share(monkeypatch):
     monkeypatch.setattr(Path, "chmod", lambda *_: None)
 
 
-@pytest.mark.repeats(after=5)
-@pytest.mark.essential(cases=5)
+@pytest.mark.runs("always", cases=5)
 @pytest.mark.usefixtures("friday", "share")
 @pytest.mark.parametrize(
     ("words", "warnings"),
@@ -74,7 +73,7 @@ def test_the_warning_about_a_safety_snapshot_has_its_final_name():
     assert ".part" not in ran.err
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists the options of its mounts")
 @pytest.mark.parametrize(
     ("kind", "options", "expected"),
@@ -95,7 +94,7 @@ def test_only_a_private_mount_with_made_up_modes_is_exempt(monkeypatch, kind, op
     assert file_privacy.mode_if_shared(mounts) == expected
 
 
-@pytest.mark.essential(cases=2)
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize("given", ["case/out", "case"])
 @pytest.mark.parametrize(
     ("directory", "state", "warns"), [(0o755, 0o644, True), (0o755, 0o640, False), (0o700, 0o644, False)]
@@ -124,7 +123,7 @@ def has_warning(path):
     return any(finding.check == "archive.mode" for finding in snapkit.verify(path, level="archive").finding_list)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("mode", "warns"), [(0o700, False), (0o750, False), (0o744, False), (0o711, True), (0o755, True)]
 )
@@ -135,7 +134,7 @@ def test_a_parent_that_keeps_other_users_out_ends_the_warning(mode, warns):
         assert has_warning("a.snap") == warns
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_parents_of_a_link_s_target_count():
     private = backup_in(0o700)
     Path("link.snap").symlink_to(private)
@@ -146,7 +145,7 @@ def test_the_parents_of_a_link_s_target_count():
     assert has_warning("top/../public.snap")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_parent_on_another_file_system_does_not_count(monkeypatch):
     path, stat = backup_in(0o700), Path.stat
 

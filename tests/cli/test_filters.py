@@ -112,7 +112,7 @@ def test_a_file_name_in_the_encoding_of_an_old_windows_is_no_obstacle(arguments,
     assert json.loads(run(*arguments, MONDAY, file, "--json").out)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_value_that_nothing_can_be_compared_with_is_refused() -> None:
     ran = run("show", FRIDAY, "nodes", "--where", "Attributes.nomad.version > 1.9")
     assert ran.status == 2

@@ -213,7 +213,6 @@ def test_ctrl_c_ends_all_worker_processes_and_leaves_no_file(tmp_path: Path) -> 
     assert not psutil.wait_procs(children, timeout=30)[1]
 
 
-@pytest.mark.slow
 def test_several_workers_give_the_same_result_as_one(tmp_path: Path) -> None:
     hourly(tmp_path, 5)
     ran = spawn("fleet", "check", tmp_path, "--workers", 2, "--now", NOW)

@@ -102,7 +102,7 @@ def test_a_job_without_a_namespace_is_shown(tmp_path: Path) -> None:
     assert "payments" in run("show", tmp_path / "a.snap", "jobs").out
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize(
     ("full", "typed"),
     [

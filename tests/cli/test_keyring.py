@@ -45,7 +45,7 @@ def test_reveal_decrypts_variables(release: str) -> None:
             assert "Data" not in found
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_without_reveal_variables_stay_encrypted() -> None:
     key = next(iter(known("v2.0.5")))
     for arguments in (["variables"], ["variables", "--json"], ["variables", *key]):

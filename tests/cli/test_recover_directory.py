@@ -37,7 +37,7 @@ def mixed(tmp_path):
     return folder
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_cluster_id_rules_out_the_newer_backup_of_another_cluster(mixed):
     with live(ACCIDENTS / "3.snap"):
         result, err = preview(mixed, "jobs/pay/bank", "variables/pay/nomad/jobs/bank")
@@ -46,7 +46,7 @@ def test_the_cluster_id_rules_out_the_newer_backup_of_another_cluster(mixed):
     assert ("Ignored 1 snapshot" in err, "warning" in err, "staging.snap" in err) == (True, False, False)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_servers_decide_even_if_the_accident_has_deleted_everything(tmp_path, monkeypatch):
     night(tmp_path, 1, {"web": 50})
     night(tmp_path, 2, {})
@@ -58,7 +58,7 @@ def test_the_servers_decide_even_if_the_accident_has_deleted_everything(tmp_path
     assert (Path(json.loads(ran.out)["Source"]).name, "warning" in ran.err) == ("1.snap", False)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_directory_of_several_unknown_clusters_is_refused_until_a_file_is_named(mixed, tmp_path):
     with snapkit.open(STAGING) as staging, snapkit.open(ACCIDENTS / "3.snap") as production:
         ids = [staging.meta.cluster_id[:8], production.meta.cluster_id[:8]]
@@ -102,7 +102,7 @@ def test_the_backups_with_more_or_another_version_are_named(objects, expected, t
     assert found(run("recover", ACCIDENTS, *objects, "--to", tmp_path).err) == expected
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("selection", [["jobs/store/*"], ["--changed", "jobs"]])
 def test_jobs_that_were_purged_before_the_newest_backup_are_named_and_not_written(selection):
     with live(RELEASES / "3.snap") as client:
@@ -147,7 +147,7 @@ def test_a_damaged_older_backup_is_named(tmp_path):
     assert ("2.snap could not be searched" in err, found(err)[0][:2]) == (True, (1, "also"))
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_damaged_newest_backup_gets_the_advice_to_name_an_older_one(tmp_path):
     folder = shutil.copytree(ACCIDENTS, tmp_path / "cut")
     (folder / "3.snap").write_bytes((ACCIDENTS / "3.snap").read_bytes()[:7000])

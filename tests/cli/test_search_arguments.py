@@ -38,7 +38,7 @@ def split(*words):
     return files_and_text(list(words), has_log=False)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("source", LOCAL + NAMED)
 def test_a_url_is_the_text_if_it_is_last_and_is_refused_if_it_is_first(source):
     files = source.split()
@@ -78,7 +78,7 @@ def test_other_orders_are_refused(typed):
         split(*typed.replace("URL", URLS[0]).split())
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("typo", ["bakups", "bakups/", "bakups/*", "web"])
 def test_a_mistyped_directory_does_not_make_a_file_of_a_url(typo):
     orders = [(url, typo) for url in [*URLS, "http://x.invalid:8080", "HTTP://x.invalid/*"]]

@@ -217,7 +217,7 @@ def everything(cluster: str, archive: str) -> list[str]:
     ]
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("cluster", ["v0.12.12", "v1.4.14", "v1.8.4", "v2.0.5"])
 def test_secrets_are_masked_by_default(cluster: str) -> None:
     text = "".join(everything(cluster, "monday"))
@@ -250,7 +250,7 @@ def test_reveal_names_variables_that_can_not_be_decrypted(tmp_path: Path) -> Non
     assert len(json.loads(output_of("show", path, "variables", "--reveal", "--json", "--where", other))) == len(items)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_where_compares_the_real_values_and_shows_masks() -> None:
     friday = path_of("v2.0.5/friday")
     nodes = shown(friday, "nodes", "--columns", "Name,Meta", "--metadata")

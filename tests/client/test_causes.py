@@ -14,6 +14,8 @@ from snapkit.client.client import ClusterError, NoRouteError, TLSError
 from tests.conftest import error_of, path_of
 from tests.support.ports import closed_address
 
+pytestmark = pytest.mark.runs("always")
+
 MALFORMED = [
     *(f"http://ops:Zq8{character}w0rd@127.0.0.1:5200" for character in "/?#[]\N{ACCOUNT OF}"),
     "http://ops:888/w0rd@127.0.0.1:5200",
@@ -30,7 +32,6 @@ MALFORMED = [
 ]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("address", MALFORMED)
 def test_a_malformed_address_shows_no_password(address):
     text = "".join(traceback.format_exception(error_of(ClusterError, lambda: Client(address)), limit=0))
@@ -55,7 +56,7 @@ def test_a_missing_key_is_named_with_its_certificate(tmp_path):
     assert f"key in {key}" in error.message
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("no_proxy", "is_named"), [("other.test", True), ("nomad.test", False)])
 def test_an_ignored_proxy_is_named_without_its_password(no_proxy, is_named, monkeypatch):
     def unknown_host(*_):

@@ -11,6 +11,8 @@ from tests.client.raw import http, listening
 from tests.conftest import path_of
 from tests.support import samples
 
+pytestmark = pytest.mark.runs("always")
+
 SAMPLE = path_of("v2.0.5/monday").read_bytes()
 
 
@@ -29,7 +31,6 @@ def lower(tmp_path, monkeypatch):
         object.__setattr__(DEFAULT_LIMITS, name, value)
 
 
-@pytest.mark.essential
 def test_a_backup_with_many_records_is_saved(lower, tmp_path, monkeypatch):
     lower("records", 3)
     with listening(*[http(SAMPLE)] * 4) as server:
@@ -42,8 +43,7 @@ def test_a_backup_with_many_records_is_saved(lower, tmp_path, monkeypatch):
         snapkit.open("save.snap")
 
 
-@pytest.mark.repeats(after=5)
-@pytest.mark.essential(cases=5)
+@pytest.mark.runs("always", cases=5)
 @pytest.mark.parametrize("limit", ["members", "name", "document", "total", "record", "ratio"])
 def test_another_limit_names_the_command_of_nomad(limit, lower, tmp_path, monkeypatch):
     content = samples.archive({"jobs": [{"ID": "x" * (65 << 20)}]}) if limit == "ratio" else SAMPLE

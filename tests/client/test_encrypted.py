@@ -30,6 +30,8 @@ from tests.client.raw import Raw, contents, digest, http, large
 from tests.conftest import ROOT, error_of, path_of
 from tests.support import forge
 
+pytestmark = pytest.mark.runs("always")
+
 IDENTITY, OTHER = (pyrage.x25519.Identity.generate() for _ in range(2))
 MINE, THEIRS = str(IDENTITY), str(OTHER)
 TO_ME, TO_THEM = str(IDENTITY.to_public()), str(OTHER.to_public())
@@ -48,7 +50,6 @@ def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
 # -- save
 
 
-@pytest.mark.essential
 def test_save_writes_an_encrypted_private_file(raw: Callable[..., Raw], tmp_path: Path) -> None:
     client = Client(raw(http(LARGE, Digest=digest(LARGE))).address)
     path = tmp_path / "a.age"
@@ -78,7 +79,6 @@ def test_the_default_file_name_ends_in_age(scheme: str, raw: Callable[..., Raw],
     assert list(contents(tmp_path)) == [NAMED]
 
 
-@pytest.mark.essential
 def test_save_can_encrypt_to_standard_output_and_to_a_url(
     raw: Callable[..., Raw], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -100,7 +100,7 @@ def test_save_can_encrypt_to_standard_output_and_to_a_url(
 ALTERED = LARGE[:-30] + bytes([LARGE[-30] ^ 1]) + LARGE[-29:]
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("answer", "kind"),
     [
@@ -168,7 +168,7 @@ def test_a_disk_that_fills_up_during_the_save_is_an_error(raw: Callable[..., Raw
 # -- restore
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("kind", ["path", "bytes", "stream", "url"])
 def test_restore_sends_the_decrypted_archive(kind: str, raw: Callable[..., Raw], tmp_path: Path) -> None:
     sealed = pyrage.encrypt(LARGE, [IDENTITY.to_public()])
@@ -190,7 +190,6 @@ def test_restore_sends_the_decrypted_archive(kind: str, raw: Callable[..., Raw],
     fsspec.filesystem("memory").rm("/restore.age")
 
 
-@pytest.mark.essential
 def test_restore_checks_the_decrypted_archive(raw: Callable[..., Raw]) -> None:
     server = raw(http())
     client = Client(server.address)
@@ -202,7 +201,6 @@ def test_restore_checks_the_decrypted_archive(raw: Callable[..., Raw]) -> None:
     assert server.asked("PUT")[0].body == twice
 
 
-@pytest.mark.essential
 def test_without_the_right_identity_nothing_is_sent(raw: Callable[..., Raw], tmp_path: Path) -> None:
     server = raw(http())
     client = Client(server.address)
@@ -217,7 +215,6 @@ def test_without_the_right_identity_nothing_is_sent(raw: Callable[..., Raw], tmp
     assert server.connections == 0
 
 
-@pytest.mark.essential
 def test_a_file_altered_after_the_check_is_an_error(raw: Callable[..., Raw], tmp_path: Path) -> None:
     sealed = bytearray(pyrage.encrypt(LARGE, [IDENTITY.to_public()]))
     path = tmp_path / "a.age"
@@ -237,7 +234,7 @@ def test_a_file_altered_after_the_check_is_an_error(raw: Callable[..., Raw], tmp
 # -- serve
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python lacks os.memfd_create()")
 def test_an_encrypted_archive_can_be_served(tmp_path: Path) -> None:
     with snapkit.serve(SEALED, identity=MINE) as cluster:
@@ -301,7 +298,6 @@ def watch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Watch:
 linux = pytest.mark.skipif(sys.platform != "linux", reason="/proc tells of open files")
 
 
-@pytest.mark.essential
 @linux
 def test_saving_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Watch, tmp_path: Path) -> None:
     client = Client(raw(http(LARGE)).address)
@@ -313,7 +309,6 @@ def test_saving_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Wat
     fsspec.filesystem("memory").rm("/watched.age")
 
 
-@pytest.mark.essential
 @linux
 def test_restoring_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Watch, tmp_path: Path) -> None:
     path = tmp_path / "a.age"
@@ -366,7 +361,7 @@ print(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before)
 """
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @linux
 def test_saving_a_large_archive_needs_no_more_memory(raw: Callable[..., Raw], tmp_path: Path) -> None:
     server = raw(http(MONDAY), http(large(48)))

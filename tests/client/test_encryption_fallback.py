@@ -15,7 +15,7 @@ from tests.client.raw import http
 from tests.conftest import error_of, path_of
 from tests.support.backup_keys import ssh_pair
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 MONDAY = path_of("v2.0.5/monday").read_bytes()
 KEPT = "nomad-127.0.0.1-20261123T220836Z-96.unencrypted.snap"

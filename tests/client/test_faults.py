@@ -26,6 +26,8 @@ from snapkit.errors import ArchiveError, SnapshotError
 from tests.client.raw import contents
 from tests.conftest import path_of
 
+pytestmark = pytest.mark.runs("always")
+
 MONDAY = path_of("v2.0.5/monday").read_bytes()
 
 
@@ -90,7 +92,6 @@ def test_each_fault_has_its_error_and_changes_no_file(
     assert contents(tmp_path) == {"old.snap": b"of yesterday"}
 
 
-@pytest.mark.essential
 def test_a_wrong_digest_saves_nothing(faulty: Callable[..., Client], tmp_path: Path) -> None:
     with pytest.raises(DigestError):
         faulty(Faults(digest="wrong")).save(tmp_path / "a.snap")
@@ -120,7 +121,6 @@ def test_after_the_fault_saving_works_again(faulty: Callable[..., Client], tmp_p
     assert contents(tmp_path) == {"a.snap": MONDAY}
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("stale", [False, True])
 def test_a_stale_save_works_without_a_leader(stale: bool, faulty: Callable[..., Client], tmp_path: Path) -> None:
     client = faulty(Faults(no_leader=True))
@@ -134,7 +134,7 @@ def test_a_stale_save_works_without_a_leader(stale: bool, faulty: Callable[..., 
             client.save(tmp_path / "a.snap")
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("faults", "kind"),
     [
@@ -154,7 +154,7 @@ def test_a_failed_restore_leaves_the_state_unchanged(
     assert Client(cluster.address, token=cluster.token).jobs() == before
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_simulated_interruption_logs_no_traceback(
     faulty: Callable[..., Client], tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

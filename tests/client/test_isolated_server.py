@@ -29,6 +29,8 @@ from tests.client.raw import Raw, http
 from tests.conftest import path_of
 from tests.support.agents import binary, until
 
+pytestmark = pytest.mark.runs("always")
+
 NOBODY = 65534
 
 
@@ -61,7 +63,6 @@ def test_the_output_of_a_binary_that_ends_is_quoted(fake: Path) -> None:
         server.wait_for_leader()
 
 
-@pytest.mark.essential
 def test_the_server_inherits_no_addresses_or_credentials(fake: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("CONSUL_HTTP_TOKEN", "VAULT_TOKEN", "NOMAD_TOKEN", "NOMAD_ADDR", "HTTPS_PROXY", "AWS_PROFILE"):
         monkeypatch.setenv(name, "production")
@@ -82,7 +83,6 @@ def test_an_enterprise_server_gets_its_license(fake: Path, monkeypatch: pytest.M
         assert {"NOMAD_LICENSE=02MV4UU43BK5", "NOMAD_LICENSE_PATH=/etc/nomad.hclic"} <= set(server.log.splitlines())
 
 
-@pytest.mark.essential
 def test_the_server_is_configured_to_reach_nobody_and_to_admit_nobody(fake: Path) -> None:
     with IsolatedServer(fake) as server:
         config = json.loads((server.folder / "server.json").read_text())
@@ -106,7 +106,6 @@ def test_the_server_is_configured_to_reach_nobody_and_to_admit_nobody(fake: Path
     assert denied >= {"env_aws", "env_gce", "env_azure", "env_digitalocean", "consul", "vault"}
 
 
-@pytest.mark.essential
 @pytest.mark.skipif(sys.platform != "linux", reason="/proc tells of processes")
 def test_the_end_of_the_block_ends_all_tasks_and_keeps_a_given_data_directory(fake: Path, tmp_path: Path) -> None:
     fake.write_text("#!/bin/sh\nsleep 60 &\necho $!\n")
@@ -122,7 +121,6 @@ def test_the_end_of_the_block_ends_all_tasks_and_keeps_a_given_data_directory(fa
         assert Path(f"/proc/{task}/cmdline").read_bytes() == b""
 
 
-@pytest.mark.essential
 def test_the_guard_can_delete_at_the_end_of_the_block(tmp_path: Path) -> None:
     (tmp_path / "data").mkdir()
     with Agents(tmp_path, "nomad", delete=[tmp_path / "data"], always_delete=True):
@@ -130,7 +128,6 @@ def test_the_guard_can_delete_at_the_end_of_the_block(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential
 def test_the_guard_finds_only_processes_with_its_own_mark() -> None:
     with subprocess.Popen(
         [sys.executable, "-ISc", "print(flush=True); input()"],
@@ -144,7 +141,6 @@ def test_the_guard_finds_only_processes_with_its_own_mark() -> None:
     assert found == [[marked.pid], []]
 
 
-@pytest.mark.essential
 def test_the_guard_unmounts_only_its_own_mounts_and_before_it_deletes() -> None:
     """A task's directory has mounts of the host's directories."""
     mounts = "a /agents/alloc/dev b\na /agents-2/dev b\na /home b\n"
@@ -162,7 +158,6 @@ def test_the_guard_unmounts_only_its_own_mounts_and_before_it_deletes() -> None:
     handle.assert_called_once_with(signal.SIGTERM, signal.SIG_IGN)
 
 
-@pytest.mark.essential
 def test_each_group_of_agents_has_its_own_mark(tmp_path: Path) -> None:
     with Agents(tmp_path, "nomad") as one, Agents(tmp_path, "nomad") as other:
         agent = one.add("a", {})
@@ -170,7 +165,6 @@ def test_each_group_of_agents_has_its_own_mark(tmp_path: Path) -> None:
         assert agent.environment[MARK] not in repr(agent), "the environment can have a license"
 
 
-@pytest.mark.essential
 def test_the_guard_removes_only_the_cgroups_of_its_own_allocations(tmp_path: Path) -> None:
     for name in ("client/alloc/11111111-a", "nomad.slice/11111111-a.task", "nomad.slice/22222222-b.task"):
         (tmp_path / name).mkdir(parents=True)
@@ -179,14 +173,12 @@ def test_the_guard_removes_only_the_cgroups_of_its_own_allocations(tmp_path: Pat
     assert [path.name for path in (tmp_path / "nomad.slice").iterdir()] == ["22222222-b.task"]
 
 
-@pytest.mark.essential
 def test_the_server_s_files_are_in_the_given_parent(fake: Path, tmp_path: Path) -> None:
     """For a decrypted snapshot, that is in memory."""
     with IsolatedServer(fake, parent=tmp_path) as server:
         assert server.folder.parent == tmp_path
 
 
-@pytest.mark.essential
 def test_windows_starts_no_server(fake: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit._internal.files.WINDOWS", True)
     with pytest.raises(snapkit.SnapshotError, match="WSL"):
@@ -213,7 +205,7 @@ def owner(tmp_path):
         process.kill()
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_kill_leaves_no_server_and_no_files(owner, tmp_path):
     """Until then, the folder has the cluster's whole state."""
     temporary = tmp_path / "temporary"
@@ -225,7 +217,6 @@ def test_a_kill_leaves_no_server_and_no_files(owner, tmp_path):
         assert Path(f"/proc/{pid}/cmdline").read_bytes() == b""  # a zombie, until init reaps it
 
 
-@pytest.mark.essential
 def test_after_a_kill_no_other_process_deletes_the_folder_before_the_guard(owner, tmp_path):
     """The agents still use the folder, and the guard finds their cgroups by the names in it."""
     temporary = tmp_path / "temporary"

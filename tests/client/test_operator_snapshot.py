@@ -158,7 +158,6 @@ def test_the_token_can_be_a_bearer_token(target: Target) -> None:
     body_of(answer)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("rules", ['operator { capabilities = ["snapshot-save"] }', 'operator { policy = "write" }'])
 def test_a_policy_can_allow_saving_but_not_restoring(target: Target, rules: str) -> None:
     def widen(policy: dict[bytes, Any]) -> bool:
@@ -230,7 +229,6 @@ WHOLE = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("archive", WHOLE.values(), ids=WHOLE)
 def test_unusual_but_valid_archives_are_accepted(target: Target, archive: bytes) -> None:
     try:
@@ -352,7 +350,6 @@ def test_without_a_leader_a_restore_is_refused(leaderless: Target) -> None:
     assert (answer.status_code, answer.text.strip()) == (500, "No cluster leader")
 
 
-@pytest.mark.slow
 def test_stale_answers_without_a_leader_have_a_header(leaderless: Target) -> None:
     answer = leaderless.ask("GET", "/v1/jobs?stale")
     assert answer.status_code == 200
@@ -362,7 +359,6 @@ def test_stale_answers_without_a_leader_have_a_header(leaderless: Target) -> Non
 # -- the client
 
 
-@pytest.mark.slow
 def test_the_client_can_save_and_restore(target: Target, tmp_path: Path) -> None:
     client = snapkit.Client(target.address, token=target.token)
     saved = client.save(tmp_path / "saved.snap")

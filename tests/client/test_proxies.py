@@ -14,6 +14,8 @@ from tests.runbooks.lock_out.responder import add_binding_rule, put_auth_method,
 from tests.support.agents import bootstrap, servers, wait_for_key
 from tests.support.proxy import FAULTS, NOT_FOUND, SUCCESS, proxy_to
 
+pytestmark = pytest.mark.runs("always")
+
 WIDE = 'node { policy = "write" }'
 NARROW = 'node { policy = "read" }'
 ID = "11111111-2222-3333-4444-555555555555"
@@ -47,7 +49,7 @@ def backup(admin):
         yield snapshot
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("fault", NOT_FOUND)
 def test_recover_replaces_no_policy_whichever_of_four_requests_are_lost(admin, proxy, client, backup, fault):
     for turns in product("x.", repeat=3):  # `x.x.` is a load balancer with one of two routes.
@@ -58,7 +60,7 @@ def test_recover_replaces_no_policy_whichever_of_four_requests_are_lost(admin, p
         assert rules_of(admin, "changed") == NARROW, turns
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("fault", NOT_FOUND)
 def test_find_repeats_a_lost_request_and_fails_without_a_route(proxy, client, fault):
     proxy.lose("GET .*", fault)
@@ -75,7 +77,7 @@ def test_only_a_404_without_nomads_text_costs_further_requests(proxy, client):
     assert len(proxy.seen) == 1 + 3
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("page", [b"<html>Sorry</html>", b""])
 def test_a_deleted_object_comes_back_through_a_proxy_with_error_pages(admin, proxy, client, backup, page):
     proxy.error_page = page
@@ -83,8 +85,7 @@ def test_a_deleted_object_comes_back_through_a_proxy_with_error_pages(admin, pro
     assert rules_of(admin, "gone") == WIDE
 
 
-@pytest.mark.repeats(after=3)
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("fault", [*SUCCESS, *(name for name in FAULTS if name not in SUCCESS)])
 @pytest.mark.parametrize("turns", ["x" * 9, "x"])
 def test_a_write_that_a_proxy_answers_is_neither_written_nor_rejected(proxy, client, backup, fault, turns):
@@ -94,7 +95,6 @@ def test_a_write_that_a_proxy_answers_is_neither_written_nor_rejected(proxy, cli
     assert "rejected" not in str(caught.value)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "path",
     [
@@ -117,7 +117,6 @@ def test_an_empty_200_is_no_write(path):
         snapkit.Client(server.address).put(path, {})
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("body", [b"{}", b'["Index"]'])
 def test_json_without_an_index_is_no_write(body):
     with listening(http(body)) as server, pytest.raises(ServerError, match="confirmation"):
@@ -127,7 +126,6 @@ def test_json_without_an_index_is_no_write(body):
 LOST = http(status="404 Not Found")
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("path", "answers"),
     [
@@ -153,7 +151,6 @@ def test_a_doubtful_response_is_not_taken_for_a_missing_object(path, answers):
         snapkit.Client(server.address).find(path)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("status", "body", "meaning"),
     [
@@ -178,21 +175,18 @@ def test_only_nomads_own_refusal_proves_that_nothing_was_written(status, body, m
     assert {question.__name__ for question in questions if question(error)} == meaning
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("kind", [cluster_errors.InterruptedStreamError, cluster_errors.ClusterTimeoutError])
 def test_a_write_without_a_response_may_have_been_applied(kind):
     assert cluster_errors.is_response_lost(kind("No response."))
     assert not cluster_errors.is_answer(kind("No response."))
 
 
-@pytest.mark.essential
 def test_the_list_is_asked_in_the_region_of_the_object():
     with listening(LOST, http(b"[]"), LOST) as server:
         assert snapkit.Client(server.address, region="north").find("acl/policy/a", region="south") is None
     assert {heard.target.partition("?")[2] for heard in server.heard} == {"region=south"}
 
 
-@pytest.mark.essential
 def test_a_redirect_s_query_is_not_shown():
     answer = http(status="302 Found", Location="/login?cookie=hunter2")
     with listening(answer) as server, pytest.raises(RedirectError) as caught:
@@ -259,7 +253,6 @@ def test_each_release_is_believed_at_once(tmp_path, each_release):
             assert client.find(path) is None
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(("status", "body"), [(401, "Unauthorized"), (403, "Forbidden")])
 def test_the_socket_of_a_task_is_not_taken_for_a_proxy(status, body):
     request = "GET /v1/operator/snapshot"

@@ -11,10 +11,11 @@ from tests.conftest import path_of
 
 from .raw import http, listening
 
+pytestmark = pytest.mark.runs("always")
+
 BODIES = [b"null", b"7", b"[null]"]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("body", BODIES)
 @pytest.mark.parametrize("method", ["leader", "peers", "members", "autopilot_health", "self_token", "jobs", "nodes"])
 def test_a_typed_method_refuses_other_json(method, body):
@@ -22,7 +23,7 @@ def test_a_typed_method_refuses_other_json(method, body):
         getattr(snapkit.Client(proxy.address), method)()
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("body", [*BODIES, b"{}", b"[]", b'"ok"'])
 def test_a_plan_behind_such_a_proxy_is_one_error(body, monkeypatch):
     with listening(*[http(body)] * 30, leader=None) as proxy:
@@ -31,14 +32,12 @@ def test_a_plan_behind_such_a_proxy_is_one_error(body, monkeypatch):
     assert "not Nomad's" in failed(ran)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("body", [b"[{}]", b'[{"Name": 7}]'])
 def test_an_odd_listing_is_not_taken_for_missing_files(body):
     with listening(http(body)) as proxy, pytest.raises(ServerError):
         list_files(snapkit.Client(proxy.address), "a", "alloc/data")
 
 
-@pytest.mark.essential
 def test_lists_have_all_namespaces_and_a_job_is_read_from_its_own():
     with listening(http(b'{"ID": "a?b"}'), http(b"[{}]")) as server:
         client = snapkit.Client(server.address, namespace="other")

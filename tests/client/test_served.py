@@ -10,8 +10,9 @@ from snapkit.emulator.server import Faults
 from tests.client.raw import http, reset
 from tests.conftest import DATA
 
+pytestmark = pytest.mark.runs("always")
 
-@pytest.mark.essential
+
 @pytest.mark.parametrize("answer", [http(b"", "404 Not Found"), http(b"<html>a proxy</html>"), reset])
 def test_no_response_of_a_real_server_counts_as_served(raw, answer):
     assert not is_served_snapshot(snapkit.Client(raw(answer).address))
@@ -22,7 +23,6 @@ def test_a_served_snapshot_says_so_without_a_token_or_a_leader():
         assert is_served_snapshot(snapkit.Client(cluster.address))
 
 
-@pytest.mark.essential
 def test_on_windows_nothing_is_written_to_a_real_cluster(raw, monkeypatch):
     for module in ("connection", "served"):
         monkeypatch.setattr(f"snapkit.client.{module}.WINDOWS", True)
@@ -34,7 +34,7 @@ def test_on_windows_nothing_is_written_to_a_real_cluster(raw, monkeypatch):
     assert {heard.method for heard in server.heard} == {"GET"}
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_served_restore_and_its_rollback_do_not_pause(tmp_path):
     backup = DATA / "nightly/outage/monday.snap"
     journal = tmp_path / "restore.jsonl"

@@ -8,6 +8,8 @@ import pytest
 
 import snapkit
 
+pytestmark = pytest.mark.runs("always")
+
 TOKEN = "5ec4e7aa-1111-2222-3333-444444444444"
 PASSWORD = "password-of-the-proxy"
 LOGIN = f"me:{PASSWORD}"
@@ -23,7 +25,6 @@ def arguments_in(error):
     return repr(values)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("waiting_in", ["socket.socket.connect", "socket.SocketIO.readinto"])
 def test_an_interrupted_request_shows_neither_the_token_nor_the_login(waiting_in, monkeypatch):
     def interrupt(stream, _):

@@ -36,6 +36,8 @@ from tests.conftest import error_of, path_of
 from tests.support import forge
 from tests.support.ports import closed_address, free_port
 
+pytestmark = pytest.mark.runs("always")
+
 MONDAY = path_of("v2.0.5/monday")
 #: The host name in the certificate of some tests.
 NAME = "server.global.nomad"
@@ -102,7 +104,7 @@ def assert_works(client: Client, folder: Path) -> None:
 # -- server certificates
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("by", [{"ca_cert": "ca.pem"}, {"ca_path": "ca-folder"}], ids=["file", "folder"])
 def test_a_private_ca_works(by: dict[str, str], served: Any, pem: Callable[[str], Path], tmp_path: Path) -> None:
     cluster = served(tls_cert=pem("server.pem"))
@@ -111,14 +113,12 @@ def test_a_private_ca_works(by: dict[str, str], served: Any, pem: Callable[[str]
     assert_works(Client(cluster.address, token=cluster.token, **options), tmp_path)
 
 
-@pytest.mark.essential
 def test_a_ca_file_has_priority_over_a_folder(served: Any, pem: Callable[[str], Path]) -> None:
     cluster = served(tls_cert=pem("server.pem"))
     client = Client(cluster.address, ca_cert=pem("other-ca.pem"), ca_path=pem("ca-folder"))
     error_of(TLSError, client.leader)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("trusted", [None, "other-ca.pem"])
 def test_an_unknown_ca_is_an_error_that_names_the_variable(
     trusted: str | None, served: Any, pem: Callable[[str], Path], tmp_path: Path
@@ -132,7 +132,6 @@ def test_an_unknown_ca_is_an_error_that_names_the_variable(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential
 def test_a_certificate_for_another_name_needs_tls_server_name(
     served: Any, pem: Callable[[str], Path], tmp_path: Path
 ) -> None:
@@ -148,7 +147,7 @@ def test_a_certificate_for_another_name_needs_tls_server_name(
         assert "NOMAD_TLS_SERVER_NAME" in error.advice
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ["server.pem", "named.pem"])
 def test_skip_verify_accepts_any_certificate(
     name: str, served: Any, pem: Callable[[str], Path], tmp_path: Path
@@ -157,7 +156,6 @@ def test_skip_verify_accepts_any_certificate(
     assert_works(Client(cluster.address, token=cluster.token, skip_verify=True), tmp_path)
 
 
-@pytest.mark.essential
 def test_only_go_s_words_for_true_turn_verification_off(served: Any, pem: Callable[[str], Path]) -> None:
     cluster = served(tls_cert=pem("server.pem"))
     environ = {"NOMAD_ADDR": cluster.address, "NOMAD_TOKEN": cluster.token}
@@ -196,7 +194,6 @@ def test_a_tls_error_before_the_upload_is_no_unclear_result(
     error_of(TLSError, lambda: Client(cluster.address, ca_cert=pem("other-ca.pem")).restore(MONDAY))
 
 
-@pytest.mark.essential
 def test_a_given_ca_is_the_only_one_that_is_trusted(
     served: Any, pem: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -214,7 +211,7 @@ def test_a_given_ca_is_the_only_one_that_is_trusted(
 # -- client certificates
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_client_certificate_works(served: Any, pem: Callable[[str], Path], tmp_path: Path) -> None:
     cluster = served(tls_cert=pem("server.pem"), tls_client_ca=pem("ca.pem"))
     common: dict[str, Any] = {"token": cluster.token, "ca_cert": pem("ca.pem")}
@@ -236,7 +233,7 @@ def test_a_missing_or_wrong_client_certificate_is_an_error(
         assert "certificate" in str(caught.value)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 @pytest.mark.parametrize("cert", [None, "other-client.pem"])
 def test_a_tls_alert_about_the_client_certificate_is_explained(
@@ -322,7 +319,7 @@ def test_a_port_with_another_protocol_is_an_error() -> None:
 # -- unix sockets
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_unix_socket_works(tmp_path: Path) -> None:
     path = tmp_path / "a b.sock"
     with snapkit.serve(MONDAY, uds=path) as cluster:
@@ -347,7 +344,7 @@ def test_an_invalid_unix_socket_is_an_error(tmp_path: Path) -> None:
 # -- logins of a proxy
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("login", ["operator:p:ss w\u00f6rd", ("operator", "p:ss w\u00f6rd")])
 def test_an_http_login_works(login: Any, served: Any, tmp_path: Path) -> None:
     cluster = served(http_auth="operator:p:ss w\u00f6rd")
@@ -452,7 +449,6 @@ def test_a_used_or_impossible_address_is_an_error(tmp_path: Path) -> None:
         error_of(SnapshotError, partial(snapkit.serve, MONDAY, **options))
 
 
-@pytest.mark.essential
 def test_serving_beyond_loopback_needs_consent_and_tls() -> None:
     for host in ("127.0.0.1", "127.9.9.9", "::1", "localhost"):
         require_consent(host, False, None)
@@ -462,7 +458,7 @@ def test_serving_beyond_loopback_needs_consent_and_tls() -> None:
         require_consent(host, True, "a.pem")
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_close_releases_everything_and_can_be_repeated(tmp_path: Path) -> None:
     """This needs a process of its own, because the threads of earlier tests can open files meanwhile."""
     with ProcessPoolExecutor(1, get_context("spawn")) as process:
@@ -483,7 +479,6 @@ def serve_and_close(tmp_path: Path) -> None:
     error_of(NoRouteError, Client(cluster.address).leader)
 
 
-@pytest.mark.essential
 def test_repr_shows_address_and_source_but_no_token() -> None:
     with snapkit.serve(MONDAY) as cluster:
         assert cluster.address in repr(cluster)
@@ -491,7 +486,7 @@ def test_repr_shows_address_and_source_but_no_token() -> None:
         assert cluster.token not in repr(cluster)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("source", [MONDAY, str(MONDAY), f"file://{MONDAY}", MONDAY.read_bytes()], ids=type)
 def test_a_damaged_archive_is_not_served(source: Any, tmp_path: Path) -> None:
     snapkit.serve(source).close()

@@ -16,6 +16,8 @@ from tests.conftest import error_of
 from tests.support import samples
 from tests.support.ports import free_port
 
+pytestmark = pytest.mark.runs("always")
+
 each_scheme = pytest.mark.parametrize("scheme", ["http", "https"])
 
 
@@ -67,8 +69,7 @@ def pausing_server(scheme, seconds, folder):
             server.shutdown()
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @each_scheme
 def test_an_upload_survives_a_pause_that_exceeds_the_timeout_for_connecting(scheme, archive, tmp_path, monkeypatch):
     monkeypatch.setattr("snapkit.client.client.CONNECT_TIMEOUT", 3)
@@ -77,8 +78,7 @@ def test_an_upload_survives_a_pause_that_exceeds_the_timeout_for_connecting(sche
     assert uploads == [len(archive)]
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @each_scheme
 def test_a_longer_pause_is_called_a_timeout(scheme, archive, tmp_path, monkeypatch):
     monkeypatch.setattr("snapkit.client.client.CHUNK_TIMEOUT", 2)
@@ -88,7 +88,7 @@ def test_a_longer_pause_is_called_a_timeout(scheme, archive, tmp_path, monkeypat
     assert "accepted no data for 2 seconds" in error.message
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_handshake_that_stalls_has_the_timeout_for_connecting(monkeypatch):
     monkeypatch.setattr("snapkit.client.client.CONNECT_TIMEOUT", 0.2)
     with socket.create_server(("127.0.0.1", 0)) as listener:

@@ -10,7 +10,7 @@ from snapkit.client.cluster_errors import response_error
 from tests.client.raw import http
 from tests.support import forge, samples
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 
 def agent(region="north", **raft):

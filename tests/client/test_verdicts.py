@@ -25,6 +25,8 @@ from tests.support.agents import RealServer, bootstrap, recorded_release, server
 from tests.support.damage import DAMAGES, FRIDAY, Damage, again, damaged, valid_archive
 from tests.support.tokens import token_of
 
+pytestmark = pytest.mark.runs("always")
+
 ORACLE = ORACLES / "verdicts.json"
 JUDGES = 4  # servers that run in parallel, because they mostly wait
 

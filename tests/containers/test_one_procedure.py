@@ -91,7 +91,7 @@ def indexes(cluster):
     return [cluster.request("GET", table).headers["X-Nomad-Index"] for table in ("jobs", "evaluations")]
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_command_library_and_runbook_do_the_same(cluster, tmp_path):
     cluster.add_nodes({"busy": {}, "quiet": {"node_pool": "quiet"}})
     deploy(cluster, [KEPT, RELEASED], 1)

@@ -60,7 +60,7 @@ def check(incident, stage, at_backup, releases):
     incident.say(f"The nodes {stage}", observe(incident.cluster).table())
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_the_data_survives_if_the_clients_follow_new_servers_without_a_restart(incident):
     at_backup = stage(incident)
     incident.lose_server(writes=WRITES)

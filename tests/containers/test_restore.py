@@ -10,7 +10,7 @@ from tests.containers.recovery import recover
 pytestmark = pytest.mark.nomad
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize(
     ("way", "release"),
     [("in-place", "1.11.3"), ("restart-clients", "1.11.3"), ("raise-index", "1.9.7")],

@@ -15,7 +15,6 @@ def user_changes_of(series):
     return changes_of("jobs", before, after)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("without", "with_it", "added", "removed"),
     [

@@ -22,6 +22,8 @@ from tests.conftest import ROOT
 from tests.support import damage
 from tests.support.series_2_1 import of_2_1
 
+pytestmark = pytest.mark.runs("always")
+
 RELEASE_OF_SERIES = (2, 1, 1)
 SCHEMA = "snapkit/_internal/schema/nomad_types.json"
 SERIES = [of_2_1(number) for number in range(1, 8)]

@@ -11,7 +11,7 @@ from snapkit.diff.history import ActionTable, actions_between
 from tests.snapshot import leaking
 from tests.support import samples
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 SECRET = "hunter2"
 URL = f"https://me:{SECRET}@host/"

@@ -12,6 +12,8 @@ from tests._internal.raftlog.disks import unpacked
 from tests.cli import run
 from tests.conftest import ROOT
 
+pytestmark = pytest.mark.runs("always")
+
 WEEK = ROOT / "data/nightly/intrusion"
 MONDAY, FRIDAY = WEEK / "monday.snap", WEEK / "friday.snap"
 
@@ -28,7 +30,7 @@ def rows(changes):
     return list(changes.actions[["Action", "KeyText", "Description"]].itertuples(index=False, name=None))
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("pair", "options", "flags"),
     [
@@ -75,7 +77,6 @@ def test_a_comparison_of_open_snapshots_does_not_search_for_actions(monkeypatch)
     assert run("diff", MONDAY, FRIDAY, "--all").status == 1
 
 
-@pytest.mark.essential
 def test_two_clusters_have_objects_but_no_actions():
     changes = snapkit.compare(MONDAY, ROOT / "data/edits/after.snap")
     assert len(changes.managed)
@@ -83,7 +84,6 @@ def test_two_clusters_have_objects_but_no_actions():
         _ = changes.actions
 
 
-@pytest.mark.essential
 def test_a_discarded_state_has_objects_but_no_actions(tmp_path):
     nights = unpacked("restore-in-the-middle", tmp_path) / "new/backups"
     changes = snapkit.compare(nights / "night-4.snap", nights / "night-5.snap")

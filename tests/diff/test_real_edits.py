@@ -103,7 +103,6 @@ def expected_values(job):
                 yield name, telling_part(value, other)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("display", WHOLE)
 def test_a_display_has_each_value_of_nomad_s_diff(revealed, display):
     for job in DIFFS:
@@ -112,7 +111,6 @@ def test_a_display_has_each_value_of_nomad_s_diff(revealed, display):
         assert [(name, value) for name, value in values if value not in revealed[job][display]] == [], job
 
 
-@pytest.mark.slow
 def test_one_line_has_the_values_or_names_the_command_that_has_them(revealed):
     for job in DIFFS:
         text = revealed[job]["diff"]
@@ -121,7 +119,6 @@ def test_one_line_has_the_values_or_names_the_command_that_has_them(revealed):
         assert bool(missing) == ("(more in `snapkit history OBJECT FILE…`)" in text)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("display", [*WHOLE, *ONE_LINE])
 def test_no_line_has_equal_sides_nanoseconds_or_empty_defaults(revealed, masked, display):
     lines = [line for texts in (revealed, masked) for job in DIFFS for line in texts[job][display].splitlines()]
@@ -131,7 +128,6 @@ def test_no_line_has_equal_sides_nanoseconds_or_empty_defaults(revealed, masked,
     assert [line for line in lines if re.search(r'\b\d{1,5}0{9}\b|=(null|false|"")', line)] == []
 
 
-@pytest.mark.slow
 def test_no_masked_display_has_a_secret(masked):
     with snapkit.serve(AFTER) as cluster:
         client = snapkit.Client(cluster.address, token=cluster.token)
@@ -147,7 +143,6 @@ def test_no_masked_display_has_a_secret(masked):
         assert "snapkit diff FILE --live --all --reveal" in text
 
 
-@pytest.mark.slow
 def test_a_masked_display_says_how_to_see_the_values():
     for reveal in (False, True):
         changes = snapkit.compare(BEFORE, AFTER, reveal=reveal)

@@ -61,7 +61,6 @@ def screen_of(paths: list[Path]) -> str:
     return text
 
 
-@pytest.mark.slow
 def test_only_a_terminal_folds(tmp_path: Path) -> None:
     paths = pair(tmp_path, {"acl_tokens": [login(i) for i in range(MANY)]})
     ours, theirs = pty.openpty()

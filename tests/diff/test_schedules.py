@@ -72,7 +72,6 @@ def test_why_finds_one_failing_schedule_among_several(failing):
     assert f"Job default/{ORDERS['ID']} " in ran.out
 
 
-@pytest.mark.slow
 def test_the_report_has_a_failing_schedule(failing, tmp_path):
     run("report", *failing, "-o", tmp_path / "report.html")
     assert f"Job default/{ORDERS['ID']} " in (tmp_path / "report.html").read_text(encoding="utf-8")

@@ -15,6 +15,8 @@ from tests.support import damage, forge
 from tests.support.merged_actions import BY_ADMIN, merged
 from tests.support.series_2_1 import of_2_1
 
+pytestmark = pytest.mark.runs("always")
+
 NEW_RECORD = (40, pack({"ID": "first", "CreateIndex": 3, "ModifyIndex": 3}))
 with_new_record = damage.stream(lambda records: [*records, NEW_RECORD])
 

@@ -55,7 +55,6 @@ def snapshot_with(table, path, value):
     return samples.archive({table: [{"Namespace": "default", "ID": "web", "Name": "web", **value}]})
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("table", "path", "zero"), CHANGES)
 def test_zero_differs_from_unset(table, path, zero, open_):
     unset, is_set = (open_(snapshot_with(table, path, value)) for value in (None, zero))
@@ -95,7 +94,6 @@ def test_the_plan_of_a_restore_shows_uid_0(live, backup, verb, open_):
     assert f'Uid of template "secrets/sasl_passwd" {verb}' in effect.text
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("live", "backup", "verb"), [(BEFORE, AFTER, "added"), (AFTER, BEFORE, "removed")])
 def test_the_preview_of_recover_shows_uid_0(live, backup, verb, monkeypatch):
     with snapkit.serve(live) as cluster:

@@ -71,7 +71,6 @@ def ask(cluster: ServedCluster, path: str) -> Any:
     return answer.json()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("archive", with_oracle("api"))
 @pytest.mark.parametrize("endpoint", LISTS)
 def test_lists_equal_those_of_the_live_cluster(
@@ -122,7 +121,7 @@ def test_fields_with_their_own_comparison_agree_too(archive: str, served: Callab
     }
 
 
-@pytest.mark.repeats(after=2)
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize(
     ("body", "character"), [(b"{}}", "}"), (b"{}xy", "x"), (b"nulx", "x"), (b'{"Job": -', "-"), (b"garbage", "g")]
 )

@@ -64,7 +64,7 @@ def with_changes(changes: Mapping[str, Change]) -> bytes:
 # -- sources
 
 
-@pytest.mark.repeats(after=3)
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_every_archive_can_be_served_and_saved_again(archive: str, serve: Callable[..., ServedCluster]) -> None:
     cluster = serve(path_of(archive))
@@ -218,7 +218,7 @@ def test_the_error_of_a_refused_request_has_nothing_of_earlier_ones(friday: Serv
     assert len(depths) == 1
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize(
     "sent",
     [

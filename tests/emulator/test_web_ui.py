@@ -139,7 +139,7 @@ def test_the_link_to_the_web_ui_logs_in_once(cluster: ServedCluster, tmp_path: P
     assert [answer.status_code for answer in answers] == [200, 403]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("in_kernel", "seconds", "status"), [(True, 590, 200), (True, 610, 403), (False, 86_400, 200)])
 def test_only_the_login_in_a_notebook_expires(in_kernel, seconds, status, cluster, tmp_path, monkeypatch) -> None:
     (tmp_path / "index.html").write_text('<head><meta name="nomad-ui/config/environment"></head>')

@@ -6,6 +6,8 @@ import pytest
 
 from tests.golden.transcripts import STORIES, record
 
+pytestmark = pytest.mark.runs("always")
+
 
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
 def test_the_output_is_that_of_the_golden_file(story):

@@ -31,7 +31,7 @@ FOR_COMMANDS = ("v2.0.5", "nightly/outage", "server-v1.8.4", "self-drain-1.11.3"
 
 def on(names):
     """Check a law on some series. All but the first four are repetition."""
-    cases = [*names[:4], *(pytest.param(name, marks=pytest.mark.exhaustive) for name in names[4:])]
+    cases = [*names[:4], *(pytest.param(name, marks=pytest.mark.runs("release")) for name in names[4:])]
     return pytest.mark.parametrize("series", cases, indirect=True)
 
 
@@ -138,7 +138,7 @@ def test_the_order_of_snapshots_and_a_copy_change_nothing(series, tmp_path):
             assert rows(function(*series.snapshots, copy)) == expected
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @on(WITH_LOGS)
 def test_the_form_of_a_log_changes_nothing(series):
     with snapkit.open_log(series.server) as without_snapshots:
@@ -148,7 +148,7 @@ def test_the_form_of_a_log_changes_nothing(series):
             assert rows(function(*series.snapshots, log=without_snapshots)) == expected
 
 
-@pytest.mark.repeats(after=3)
+@pytest.mark.runs("ci", cases=3)
 @on(FOR_COMMANDS)
 @pytest.mark.parametrize("name", ["diff", "timeline", "triage"])
 def test_files_a_directory_and_a_pattern_give_the_same_output(series, name):
@@ -263,7 +263,7 @@ def test_who_did_it_could_do_it_and_is_its_author(series):
                 assert use.ID in set(could["AccessorID"]), use.KeyText
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @on(FOR_COMMANDS)
 def test_the_commands_agree_with_the_library(series):
     inputs = (*series.files, *series.log_option)
@@ -315,7 +315,7 @@ def test_nothing_after_a_period_is_counted_in_it(series):
         assert not (earliest > snapshot.meta.created + SLACK).any()
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @on(FOR_COMMANDS)
 def test_the_suggested_commands_run(series):
     questions = [("overview", series.files[-1]), ("triage", *series.files, *series.log_option, "--all")]

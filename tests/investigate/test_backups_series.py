@@ -154,7 +154,7 @@ def week_without_access_to(tmp_path, monkeypatch):
     return deny
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_unreadable_older_backup_is_named_and_makes_the_answers_incomplete(week_without_access_to):
     with pytest.warns(SeriesWarning, match="Not read: .*tuesday.snap"):
         backups = snapkit.Backups(week_without_access_to("tuesday"))
@@ -166,7 +166,7 @@ def test_an_unreadable_older_backup_is_named_and_makes_the_answers_incomplete(we
         assert (page.ok, "Permission denied" in page.omissions[0]) == (False, True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_unreadable_newest_backup_is_refused(week_without_access_to):
     with pytest.raises(SourceError, match="Permission denied"):
         snapkit.Backups(week_without_access_to("friday"))

@@ -123,7 +123,7 @@ def statuses(case):
     return [tuple(re.sub("<.*?>", "", cell) for cell in row[2:]) for row in rows if row]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_case_keeps_the_hash_that_each_entry_was_made_from(tmp_path: Path, evidence: Path) -> None:
     case = snapkit.Case(tmp_path / "case.jsonl")
     hashes = []
@@ -160,7 +160,7 @@ def test_a_link_can_move_on_while_its_earlier_target_stays(tmp_path: Path, evide
     assert case.altered() == [str(link if is_format_1 else evidence)]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_case_says_that_it_does_not_check_a_url(tmp_path: Path) -> None:
     case = snapkit.Case(tmp_path / "case.jsonl")
     for snapshot_id in ("2-10-1795471760000", "2-20-1795558160000"):
@@ -173,7 +173,7 @@ def test_a_case_says_that_it_does_not_check_a_url(tmp_path: Path) -> None:
     assert (ran.status, "note: Not checked for changes" in ran.err) == (0, True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.skipif(sys.platform == "win32", reason="Windows has no named pipes in the file system")
 def test_a_pipe_is_neither_read_again_nor_accused(tmp_path: Path, evidence: Path) -> None:
     case = snapkit.Case(tmp_path / "case.jsonl")

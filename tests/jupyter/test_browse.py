@@ -119,7 +119,7 @@ def test_secrets_of_changes_must_be_revealed_by_compare() -> None:
     snapkit.browse(snapkit.compare(TUESDAY, WEDNESDAY, reveal=True), reveal=True)
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("package", ["ipywidgets", "anywidget"])
 def test_a_missing_package_is_named_with_its_install_command(package: str) -> None:
     code = (

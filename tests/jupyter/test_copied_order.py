@@ -9,7 +9,7 @@ from tests.jupyter.controls import run_code, sort_by
 pytest.importorskip("ipywidgets")
 
 
-@pytest.mark.repeats(after=2)
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize(
     ("table", "filter", "names"),
     [

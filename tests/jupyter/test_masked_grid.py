@@ -99,7 +99,7 @@ def test_copied_code_gives_the_rows_of_the_grid_or_the_same_error(snap: snapkit.
     assert done.stdout.splitlines() == shown
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_filter_of_a_masked_path_compares_its_real_values(opened: Any) -> None:
     nodes = opened("larger/larger").table("nodes", ["Meta.rack"])
     browser = snapkit.browse(nodes)
@@ -110,7 +110,7 @@ def test_the_filter_of_a_masked_path_compares_its_real_values(opened: Any) -> No
     assert browser.shown.index.equals(nodes.index[nodes["Meta.rack"].str.contains("west", na=False)])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("filter", [f"secretid={SECRETS[2]}", f"SecretID~{SECRETS[2][:8]}", SECRETS[2]])
 def test_a_typed_secret_is_not_saved(snap: snapkit.Snapshot, filter: str) -> None:
     browser = snapkit.browse(snap, at="acl_tokens")
@@ -131,7 +131,7 @@ def frames_of(snap: snapkit.Snapshot, reveal: bool) -> Iterator[pd.DataFrame]:
     yield nodes.drop(columns="Meta").astype(str)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("reveal", [False, True])
 def test_only_a_revealed_value_reaches_the_browser(
     snap: snapkit.Snapshot, reveal: bool, monkeypatch: pytest.MonkeyPatch

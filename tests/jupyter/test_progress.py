@@ -188,7 +188,7 @@ WORK = {
 }
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("work", WORK)
 def test_the_stop_button_interrupts_the_work_and_leaves_no_file(kernel: Kernel, work: str) -> None:
     before = text_of(kernel.run("print(left())"))

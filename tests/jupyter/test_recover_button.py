@@ -145,7 +145,7 @@ def check_series(files):
         assert check_every_row(snapkit.browse(files[before], files[after], reveal=True))["acl_policies"] == {word}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_recover_writes_what_each_row_shows_as_before(series):
     check_series(series)
 

@@ -45,7 +45,7 @@ def shown_by_button(file, table, key):
         return text_of(recovered_files(StoredObject(snapshot, table, key)))
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("source", "words"), [(redacted, "are made up"), (salvaged, "salvaged copy"), (data_directory, "Raft log")]
 )
@@ -60,7 +60,7 @@ def test_the_files_come_with_each_note_of_the_command(source, words):
     assert [note for note in notes if note not in above_result] == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_only_an_original_comes_with_the_advice_to_replace_a_variable():
     original = shown_by_button(THURSDAY, *VARIABLE)
     assert (original.startswith("Wrote "), "-force" in original) == (True, True)

@@ -43,7 +43,6 @@ def test_only_a_login_shell_gets_input(command: str) -> None:
     assert not is_login_shell(command.split())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("shell", "configured", "rc_file"),
     [

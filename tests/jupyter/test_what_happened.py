@@ -79,7 +79,7 @@ def choose(browser: ChangesBrowser, position: int) -> None:
 
 @pytest.mark.usefixtures("week")
 @pytest.mark.parametrize(
-    "strangers", [{}, pytest.param(STRANGERS, marks=pytest.mark.essential)], ids=["intact", "with strangers"]
+    "strangers", [{}, pytest.param(STRANGERS, marks=pytest.mark.runs("always"))], ids=["intact", "with strangers"]
 )
 def test_every_way_gives_the_answer_of_the_library(strangers: dict[str, Any]) -> None:
     with snapkit.Backups("week") as backups:
@@ -115,7 +115,7 @@ def test_a_file_chooses_its_cluster_and_a_damaged_one_the_largest() -> None:
     assert examined(show(cut, view="first")) == ours
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_quiet_week_beside_a_damaged_file_is_incomplete_too() -> None:
     write_nights(night(1), night(2), night(3)[:600])
     browser = show("week", view="first")
@@ -125,7 +125,7 @@ def test_a_quiet_week_beside_a_damaged_file_is_incomplete_too() -> None:
     assert browser.case.path.match("case-week-*.jsonl")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_without_a_readable_backup_the_error_has_the_reasons() -> None:
     with pytest.raises(snapkit.SnapshotError, match="no backup that can be read"):
         show("week", view="first")

@@ -195,7 +195,7 @@ def test_it_continues_from_the_journal_and_can_roll_back(cluster: ServedCluster,
     assert status(wizard(cluster, tmp_path)) == "rolled back"
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_after_a_restart_of_the_kernel_it_looks_at_the_cluster_again(cluster, tmp_path, monkeypatch):
     monkeypatch.setattr("snapkit.client.connection.RETRY_DELAYS", (0.001,))
     backup = tmp_path / "backup.snap"

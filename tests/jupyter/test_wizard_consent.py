@@ -13,7 +13,7 @@ from tests.conftest import path_of
 from tests.jupyter.wizard_screen import status
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 LOCK_OUT = "UNDOES A LOCK-OUT"
 
 
@@ -46,7 +46,7 @@ def confirm(wizard, button):
     button.click()
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("words", [LOCK_OUT, "ANOTHER CLUSTER", "NOT A BACKUP"])
 def test_a_restore_goes_on_after_its_warning(client, words, monkeypatch):
     backup = THURSDAY

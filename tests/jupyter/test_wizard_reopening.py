@@ -82,7 +82,7 @@ def test_a_restore_that_removed_the_token_is_found(client):
     assert (status(again), again.outcome.state_ok) == ("restored", True)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("case", ["another backup", "old", "replaced", "mistyped journal"])
 def test_another_restore_is_only_named(client, journal, case, tmp_path, monkeypatch):
     if case == "old":
@@ -99,7 +99,7 @@ def test_another_restore_is_only_named(client, journal, case, tmp_path, monkeypa
     assert (tmp_path / journal).read_bytes() == recorded
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_restore_of_another_cluster_is_ignored(journal):
     with snapkit.serve(path_of("v1.8.4/tuesday")) as other:
         again = opened(client_of(other))
@@ -116,7 +116,7 @@ def test_the_header_follows_the_journal(client, journal):
     assert again.head.value.startswith("<b>Restore monday.snap")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_saved_notebook_shows_each_step_without_secrets(client, monkeypatch):
     client.put("/v1/var/db", {"Items": {"password": "correct-horse"}})
     saved = []

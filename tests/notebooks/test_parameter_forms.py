@@ -93,7 +93,7 @@ def home(shell, tmp_path, monkeypatch):
     return home
 
 
-@pytest.mark.repeats(after=4)
+@pytest.mark.runs("ci", cases=4)
 @pytest.mark.parametrize("notebook", NOTEBOOKS)
 @pytest.mark.filterwarnings("ignore:Not read.*newest=")  # the search in notebook 5
 def test_each_form_gives_the_result_of_the_clean_one(shell, home, notebook):

@@ -10,7 +10,6 @@ from .conftest import run
 pytestmark = pytest.mark.filterwarnings("ignore:.*virtualenv")
 
 
-@pytest.mark.slow
 def test_the_lesson_shows_that_only_a_restore_deletes_a_newer_job(shell, monkeypatch):
     monkeypatch.chdir(ROOT / "notebooks")
     text = run(shell, "04-restore", {})

@@ -21,14 +21,14 @@ def check(shell, name, parameters, *, has_tag=True):
     shell.run_cell(f"from snapkit import training\n{call}", store_history=True).raise_error()
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("name", NOTEBOOKS)
 def test_an_unknown_parameter_does_not_leave_the_sample_in_place(shell, name):
     with pytest.raises(SnapshotError, match="has no parameter archive"):
         check(shell, name, {"archive": "latest"})
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("name", "parameters", "refused"),
     [
@@ -57,7 +57,7 @@ def test_a_value_for_the_callers_records_is_accepted(shell, name, parameters):
     assert shell.user_ns.items() >= parameters.items()
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_parameters_that_the_defaults_have_replaced_are_refused(shell):
     with pytest.raises(SnapshotError, match="tag `parameters`"):
         check(shell, "02-explore-state", {"snapshot": "a.snap"}, has_tag=False)

@@ -66,7 +66,6 @@ def test_the_backup_job_saves_a_snapshot(place: Path) -> None:
     assert saved[0].stat().st_mode & 0o777 == 0o640
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("age"), reason="age is not installed")
 def test_earlier_backups_are_encrypted_and_still_open_after_the_key_is_replaced(place: Path) -> None:
     backups, keys = Path(shutil.copytree(place / "backups", place / "srv/backups/prod")), place / "etc/snapkit"

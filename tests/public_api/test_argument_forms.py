@@ -46,7 +46,6 @@ def shape_of(result):
     return frame.shape if isinstance(frame, pd.DataFrame) else type(result)
 
 
-@pytest.mark.slow
 def test_every_function_takes_the_path_of_a_snapshot(tmp_path):
     series = series_named("task-writes-1.11.3")
     names = [name for name in snapkit.__all__ if any(map(takes_snapshot, parameters_of(name).values()))]
@@ -57,7 +56,6 @@ def test_every_function_takes_the_path_of_a_snapshot(tmp_path):
     assert len(series.snapshots[-1].records("jobs")) == 2, "It is still open."
 
 
-@pytest.mark.slow
 def test_every_function_takes_bytes_and_a_file_with_any_name(tmp_path):
     series = series_named("task-writes-1.11.3")
     renamed = shutil.copy(series.files[-1], tmp_path / "backup.snap.gz")
@@ -68,7 +66,6 @@ def test_every_function_takes_bytes_and_a_file_with_any_name(tmp_path):
             assert shape_of(call(name, series.files[-1].read_bytes(), tmp_path)) == expected, name
 
 
-@pytest.mark.slow
 def test_every_function_takes_the_path_of_a_log(tmp_path):
     series = series_named("task-writes-1.11.3")
     names = [name for name in snapkit.__all__ if "log" in parameters_of(name)]

@@ -87,7 +87,7 @@ def test_the_report_leaves_out_the_copy(source, tmp_path):
     assert page.count(Path(COPY).name) == 1
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("source", ["b", "b/*.snap"])
 def test_the_notebooks_and_the_runbooks_choose_the_originals(source):
     with snapkit.Backups(source) as chosen:
@@ -118,7 +118,7 @@ def test_fleet_counts_and_queries_only_the_originals():
     assert set(snapkit.Catalog(["b", COPY]).sql("SELECT File FROM jobs").File) == {COPY, *ORIGINALS}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_recover_writes_the_real_secret(cluster):
     with snapkit.serve(ORIGINALS[1]) as friday:
         original = snapkit.Client(friday.address, token=friday.token)
@@ -141,7 +141,7 @@ def test_copies_count_if_there_is_no_original(tmp_path):
         assert len(chosen.snapshots) == 1
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("source", ["b", "b/*.snap", COPY])
 def test_verify_checks_the_copy_and_says_what_it_is(source):
     ran = run("verify", source)
@@ -149,7 +149,7 @@ def test_verify_checks_the_copy_and_says_what_it_is(source):
     assert ran.out.count("This is a redacted copy") == 1
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_plan_says_that_the_file_is_a_copy(cluster):
     plan = snapkit.plan_restore(cluster, COPY)
     assert "redacted copy" in plan.to_text()

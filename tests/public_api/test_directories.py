@@ -269,7 +269,7 @@ def test_all_front_ends_read_the_same_backups_in_the_same_order(name, kind, tmp_
     assert not wrong, "\n".join([f"expected: {expected}", *wrong])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_backup_from_the_future_does_not_revive_the_servers_that_were_lost():
     backups = {number: night(number) for number in (10, 11)} | from_the_future() | restored()
     with ExitStack() as stack:

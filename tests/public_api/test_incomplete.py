@@ -24,7 +24,7 @@ from tests._internal.raftlog.disks import PAGE, overwrite
 from tests.cli import run
 from tests.conftest import DATA
 
-pytestmark = [pytest.mark.essential, pytest.mark.filterwarnings("ignore::UserWarning")]
+pytestmark = [pytest.mark.runs("always"), pytest.mark.filterwarnings("ignore::UserWarning")]
 SAMPLE, WEEK, OLD = DATA / "who-did-it", DATA / "nightly/intrusion", DATA / "v1.8.4"
 POLICY = "acl_policies/anonymous"
 
@@ -124,7 +124,7 @@ def test_an_answer_looks_complete_only_if_its_command_succeeds(name, gap):
     assert (status, looks_complete) == (2, False) or (name, status, looks_complete) == ("triage", 1, False)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", CALLS)
 def test_a_backups_that_allows_it_gets_the_answer_and_a_warning(name):
     with pytest.warns(SeriesWarning, match="wednesday.snap"):
@@ -188,7 +188,7 @@ def test_a_damaged_log_raises_each_time_unless_it_was_opened_to_allow_that(call)
         assert len(call(log))
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("gap", [with_damaged_log, with_damaged_backup, with_newer_backup])
 def test_a_rotation_list_and_the_widgets_go_on(gap):
     series, log = gap()

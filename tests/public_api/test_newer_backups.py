@@ -40,7 +40,7 @@ def encrypt(content):
     return pyrage.encrypt(content, [pyrage.x25519.Identity.generate().to_public()])
 
 
-@pytest.mark.essential(cases=4)
+@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize(
     "command",
     [
@@ -91,7 +91,7 @@ NOT_NEWER = {
 }
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize("form", NEWER)
 def test_a_newer_backup_counts_in_any_form(form):
@@ -140,7 +140,7 @@ def test_the_way_on_reads_it_or_chooses_the_top():
         assert run("timeline", *arguments).status == 0
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_search_goes_on_by_names_in_a_large_subdirectory(monkeypatch):
     monkeypatch.setattr(backups_in_subdirectories, "MAX_ENTRIES", 0)
     save("monday", "d/more/monday.snap")
@@ -152,7 +152,7 @@ def test_the_search_goes_on_by_names_in_a_large_subdirectory(monkeypatch):
     assert run("inspect", "d").status == 2
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_newer_backup_in_a_subdirectory_of_a_bucket_counts(tmp_path):
     url, bucket = f"memory://{tmp_path.name}/", fsspec.filesystem("memory")
     try:
@@ -163,7 +163,7 @@ def test_a_newer_backup_in_a_subdirectory_of_a_bucket_counts(tmp_path):
         bucket.rm(url, recursive=True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_python_does_not_prefer_the_older_state_of_a_data_directory():
     shutil.copytree(DATA / "who-did-it/server", "e/server", ignore=shutil.ignore_patterns("2-48-*"))
     shutil.copy(DATA / "who-did-it/friday.snap", "e")
@@ -171,7 +171,7 @@ def test_python_does_not_prefer_the_older_state_of_a_data_directory():
         snapkit.actions("e")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_recovery_asks_for_a_file_before_it_writes_and_takes_any():
     save("friday", "d/2026-12/friday.snap")
     ran = run("recover", "d", "jobs/shop/web", "--to", "files")
@@ -183,7 +183,7 @@ def test_a_recovery_asks_for_a_file_before_it_writes_and_takes_any():
         assert run("recover", source, "jobs/shop/web", "--to", f"files{number}").status == 0
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_newest_backups_include_an_unreadable_file_that_may_be_newer():
     save("friday", "d/friday.snap.age", encrypt)
     save("monday", "d/nomad-20261101.snap.age", encrypt)

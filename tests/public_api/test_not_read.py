@@ -201,14 +201,14 @@ def check_law(call, form_name, parsed, uses_log):
         assert parts <= parsed
 
 
-@pytest.mark.repeats(after=3 * len(COMMANDS))
+@pytest.mark.runs("ci", cases=3 * len(COMMANDS))
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize("form", FORMS)
 def test_a_command_reads_all_or_says_how(command, form, parsed):
     check_law(partial(notes_of_command, command), form, parsed, COMMANDS[command])
 
 
-@pytest.mark.repeats(after=3 * len(FUNCTIONS))
+@pytest.mark.runs("ci", cases=3 * len(FUNCTIONS))
 @pytest.mark.parametrize("function", FUNCTIONS)
 @pytest.mark.parametrize("form", FORMS)
 def test_a_function_reads_all_or_says_how(function, form, parsed):
@@ -327,7 +327,7 @@ def test_a_subdirectory_that_is_too_large_is_named(monkeypatch):
     assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old. ")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_subdirectory_that_cannot_be_listed_is_named(monkeypatch):
     days("d/1.snap", "d/old/2.snap")
     scandir = os.scandir

@@ -67,7 +67,7 @@ def warnings_of(function, *arguments):
     return "\n".join(str(warning.message) for warning in caught)
 
 
-@pytest.mark.repeats(after=20)
+@pytest.mark.runs("ci", cases=20)
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_command_begins_with_the_note(command, series):
     (a, b), expected = series
@@ -76,7 +76,7 @@ def test_a_command_begins_with_the_note(command, series):
     assert sentences_in(ran.err) == expected
 
 
-@pytest.mark.repeats(after=20)
+@pytest.mark.runs("ci", cases=20)
 @pytest.mark.parametrize("function", FUNCTIONS)
 def test_a_function_warns_once(function, series):
     files, expected = series

@@ -11,7 +11,7 @@ from snapkit.snapshot.from_raft_directory import write_raft_snapshot
 from snapkit.snapshot.salvage import write_salvaged
 from tests.conftest import DATA
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 SERVER = DATA / "who-did-it/server"
 WITH_A_SNAPSHOT = {

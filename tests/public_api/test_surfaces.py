@@ -128,7 +128,6 @@ def is_flagged(snapshot, folder, condition):
     return not snapkit.triage(snapshot, rules=load_rules(folder / "mine.toml")).ok
 
 
-@pytest.mark.slow
 @settings(max_examples=8, phases=[Phase.generate])  # It is seeded in conftest.py. Shrinking would take minutes.
 @given(JOBS, st.lists(questions(), min_size=8, max_size=8))
 def test_each_surface_agrees_with_plain_python(jobs, asked):

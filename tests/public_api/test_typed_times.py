@@ -14,7 +14,7 @@ from tests.conftest import DATA, path_of
 FRIDAY = path_of("v2.0.5/friday")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     "value",
     [
@@ -70,7 +70,7 @@ def test_no_function_guesses_the_month(name):
         CALLS[name](snapshot, "05/01/2027")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_now_can_be_text_but_no_number():
     assert snapkit.verify(FRIDAY, now="2030-01-13") == snapkit.verify(FRIDAY, now=datetime(2030, 1, 13, tzinfo=UTC))
     with pytest.raises(SnapshotError, match="Invalid time 20300113"):

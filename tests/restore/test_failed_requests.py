@@ -96,7 +96,7 @@ def test_the_rollback_of_an_interrupted_restore_saves_or_says_that_it_did_not(ru
     assert (is_saved, "NOT saved" in outcome.message) == (failures == 1, failures == 2)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_token_that_sees_only_some_jobs_gets_no_verdict(runs):
     rules = 'operator { policy = "write" } node { policy = "write" } namespace "shop" { policy = "write" }'
     runs.client.put("/v1/acl/policy/operator", {"Name": "operator", "Rules": rules})
@@ -126,7 +126,7 @@ def test_servers_that_could_not_be_listed_do_not_count_as_compared(runs, monkeyp
     assert found(runs.resume().report, "check.server-not-compared")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_reopened_wizard_wakes_a_client_only_after_a_click(runs, clients):
     clients.ineligible = set(clients.busy)
     runs.apply()

@@ -20,6 +20,8 @@ from snapkit.errors import SnapshotError, SourceError, TargetExistsError
 from snapkit.restore.journal import Event, Journal, changed_nothing, journal_html, moved_with, not_seen_running, read
 from tests.conftest import ROOT
 
+pytestmark = pytest.mark.runs("always")
+
 
 def written(path: Path) -> Journal:
     with Journal(path, who="ann@desk", new=True) as journal:
@@ -29,7 +31,6 @@ def written(path: Path) -> Journal:
     return journal
 
 
-@pytest.mark.essential
 def test_entries_are_chained_and_can_be_read_again(tmp_path: Path) -> None:
     path = tmp_path / "j.jsonl"
     journal = written(path)
@@ -51,7 +52,6 @@ def test_entries_are_chained_and_can_be_read_again(tmp_path: Path) -> None:
     assert str(entries[0]) == f"1: {entries[0].time} ann@desk: begin done: archive a.snap"
 
 
-@pytest.mark.essential
 def test_a_failed_step_is_recorded(tmp_path: Path) -> None:
     with Journal(tmp_path / "j", who="a@b", new=True) as journal:
         with pytest.raises(SnapshotError), journal.step("read-back") as told:  # noqa: PT012 - the step is what raises
@@ -64,7 +64,6 @@ def test_a_failed_step_is_recorded(tmp_path: Path) -> None:
     assert (failed.about["error"], failed.about["words"], failed.about["sent"]) == ("SnapshotError", "here: broke.", 3)
 
 
-@pytest.mark.essential
 def test_an_existing_journal_is_continued_and_never_overwritten(tmp_path: Path) -> None:
     path = tmp_path / "j"
     written(path)
@@ -144,7 +143,6 @@ def test_any_altered_byte_is_detected(
             read(path, anchor=head)
 
 
-@pytest.mark.essential
 def test_missing_lines_are_detected(tmp_path: Path) -> None:
     path = tmp_path / "j"
     journal = written(path)
@@ -159,7 +157,6 @@ def test_missing_lines_are_detected(tmp_path: Path) -> None:
         read(path, anchor=journal.head)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("content", [b"", b"{", b"{}\n", b"\n", b"\xff\n", b'{"schema":"snapkit.journal/1"}\n'])
 def test_another_file_is_not_a_journal(content: bytes, tmp_path: Path) -> None:
     (tmp_path / "j").write_bytes(content)
@@ -177,7 +174,6 @@ def test_another_file_is_not_a_journal(content: bytes, tmp_path: Path) -> None:
         Journal(tmp_path / "no" / "folder", new=True)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "about",
     [
@@ -200,7 +196,6 @@ def test_a_result_with_other_details_is_refused(about: dict[str, object], tmp_pa
     assert not changed_nothing(path)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("step", "event", "about"),
     [
@@ -228,7 +223,6 @@ def test_a_step_with_other_details_is_refused(
         read(path)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("time", ["yesterday", "2026-11-26T08:00:00"])
 def test_a_line_without_a_time_in_utc_is_refused(time: str, tmp_path: Path) -> None:
     path = tmp_path / "j"
@@ -249,7 +243,6 @@ def test_the_newest_check_of_several_restores_counts(tmp_path: Path) -> None:
     assert found["both"] == found["only 2"] > found["only 3"] > found["only 1"]
 
 
-@pytest.mark.essential
 def test_the_html_page_is_ascii_and_runs_no_scripts(tmp_path: Path) -> None:
     evil = '<script>alert(1)</script>\x1b[2J"é'
     with Journal(tmp_path / "j", who=f"{evil}@host", new=True) as journal:
@@ -270,7 +263,6 @@ def test_whoami_always_names_somebody(monkeypatch: pytest.MonkeyPatch) -> None:
     assert whoami().startswith(f"{os.getuid()}@")
 
 
-@pytest.mark.essential
 def test_only_the_newest_restore_of_a_journal_tells_its_state(tmp_path: Path) -> None:
     with Journal(tmp_path / "j", new=True) as journal:
         journal.write("check", "done")
@@ -283,7 +275,6 @@ def test_only_the_newest_restore_of_a_journal_tells_its_state(tmp_path: Path) ->
         assert (journal.state, journal.last("upload"), changed_nothing(journal.path)) == ("preparing", None, True)
 
 
-@pytest.mark.essential
 def test_a_namesake_beside_the_journal_counts_only_if_the_file_is_gone(tmp_path: Path) -> None:
     saved = tmp_path / "saves" / "before.snap"
     saved.parent.mkdir()
@@ -292,7 +283,6 @@ def test_a_namesake_beside_the_journal_counts_only_if_the_file_is_gone(tmp_path:
     assert moved_with(tmp_path / "j", str(saved)) == str(saved)
 
 
-@pytest.mark.essential
 def test_a_line_with_another_number_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "j"
     written(path)

@@ -9,7 +9,7 @@ import pytest
 from snapkit.restore.messages import nomad_command, put_disk_command, save_disk_command
 from tests.support.shells import paste
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 HOSTILE = "a $(touch injected)"
 

@@ -12,7 +12,7 @@ from snapkit.runbooks.engine.backup_listing import backups_to_try
 from tests.restore.accidents import night
 from tests.support import forge
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 WEB = {"web": 50}
 
@@ -45,7 +45,6 @@ def test_later_backups_of_a_clone_do_not_replace_those_of_the_live_servers(tmp_p
     assert backup.source == str(ours)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("cluster", ["2", "1"], ids=["another cluster", "a clone or successor"])
 def test_a_file_that_may_be_of_another_cluster_is_in_doubt(tmp_path, cluster):
     files = [str(night(tmp_path, 2, WEB, "b", cluster)), str(night(tmp_path, 1, WEB))]

@@ -16,7 +16,7 @@ from tests.restore.recovery import FOLLOWS
 from tests.restore.restoring import CONFIRM, FRIDAY, found
 from tests.support.series_2_1 import of_2_1
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 TOTAL_LOSS = ROOT / "tests/stored/0.10.0/stored"
 RESUME = ("restore", "--resume", "j", "--timeout", "0", "--json")

@@ -114,7 +114,7 @@ def test_the_status_is_0_only_once_each_job_runs_with_its_rows(site, has_lost_se
     assert "signalled" not in set(snapkit.actions("night.snap", "after.snap")["Action"])
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("is_purged", [True, False], ids=["purged", "only stopped"])
 def test_the_printed_commands_free_a_batch_job_that_has_finished_since_the_backup(site, is_purged):
     def holding():

@@ -13,6 +13,8 @@ from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.options import Options
 from snapkit.restore.upload.before.interrupted_restores import find_interrupted, was_prompted
 
+pytestmark = pytest.mark.runs("always")
+
 
 def interrupt(runs, **options):
     with (
@@ -22,7 +24,7 @@ def interrupt(runs, **options):
         runs.apply(**options)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_only_the_latest_restore_of_these_servers_counts_as_interrupted(runs):
     new = runs.journal.with_name("new.jsonl")
     new.with_name("events.jsonl").write_text("[1]\n")
@@ -36,7 +38,7 @@ def test_only_the_latest_restore_of_these_servers_counts_as_interrupted(runs):
     assert find_interrupted(runs.client, new) is None
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("is_person", [True, False])
 def test_the_journal_tells_a_person_from_a_script_with_a_terminal(runs, is_person):
     dialog = TerminalDialog(may_offer=True)
@@ -46,7 +48,6 @@ def test_the_journal_tells_a_person_from_a_script_with_a_terminal(runs, is_perso
     assert was_prompted(runs.journal) is is_person
 
 
-@pytest.mark.essential
 def test_keys_that_were_typed_early_answer_nothing(monkeypatch):
     ours, theirs = os.openpty()
     confirm = typer.confirm
@@ -78,7 +79,6 @@ def test_only_an_id_can_be_typed_before_its_prompt(monkeypatch, early, answer):
         assert ask_for_id("Type the ID") == answer
 
 
-@pytest.mark.essential
 def test_an_id_that_was_typed_early_accepts_no_error(monkeypatch):
     ours, theirs = os.openpty()
     monkeypatch.setattr(typer, "prompt", lambda *_, **__: os.write(ours, b"no\n") and input())

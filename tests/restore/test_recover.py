@@ -98,7 +98,7 @@ def every_object(path: Path = FRIDAY) -> list[tuple[str, ...]]:
 # -- the recorded week
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_objects_deleted_on_friday_are_recovered_and_nothing_else_changes(friday: ServedCluster) -> None:
     done = recover(client_of(friday), THURSDAY, LOST)
     assert done.steps["Table"].tolist() == ["variables", "jobs"]
@@ -139,7 +139,7 @@ def test_a_dry_run_blames_the_datacenters_only_if_nomad_found_no_node_to_evaluat
     assert ("could not place" in of_job, "datacenters" in of_job) == (True, evaluated == 0)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_dry_run_shows_the_changes_and_writes_nothing(friday: ServedCluster) -> None:
     with snapkit.open(THURSDAY, key="k") as thursday:
         shown = recover(client_of(friday), thursday, LOST, dry_run=True)
@@ -161,7 +161,7 @@ def test_a_dry_run_shows_the_changes_and_writes_nothing(friday: ServedCluster) -
         assert file.read() == FRIDAY.read_bytes()
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_unchanged_live_object_is_not_written_again(friday: ServedCluster) -> None:
     recover(client_of(friday), THURSDAY, LOST)
     index = friday._raft_index
@@ -170,7 +170,7 @@ def test_an_unchanged_live_object_is_not_written_again(friday: ServedCluster) ->
     assert friday._raft_index == index
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_different_live_object_is_replaced_only_with_overwrite(friday: ServedCluster) -> None:
     web = ("jobs", "shop", "web")
     shown = recover(client_of(friday), THURSDAY, [web, *LOST], dry_run=True)
@@ -188,7 +188,7 @@ def test_a_different_live_object_is_replaced_only_with_overwrite(friday: ServedC
         assert found["Version"] == 4
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("lost", LOST, ids=lambda one: one[0])
 def test_a_concurrent_write_is_not_overwritten(
     friday: ServedCluster, lost: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
@@ -207,7 +207,7 @@ def test_a_concurrent_write_is_not_overwritten(
     assert caught.value.recovery.steps["Result"].tolist() == ["failed"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_failure_names_the_finished_steps(friday: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     client, real = client_of(friday), module.write
 
@@ -358,7 +358,7 @@ def test_a_data_directory_is_searched_for_older_states(friday: ServedCluster, tm
         recover(client_of(friday), other.rename(other.with_name("1-1-1")), [("jobs", "shop", "nosuch")])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_new_token_without_an_answer_is_not_reported_as_written(
     friday: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -438,7 +438,7 @@ def records(snap: snapkit.Snapshot, table: str) -> list[Any]:
     return sorted(plain, key=lambda one: json.dumps(one, sort_keys=True))
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_replacement_token_has_the_same_rights(tmp_path: Path) -> None:
     tokens = [one for one in every_object() if one[0] == "acl_tokens"]
     root = token_of(FRIDAY_ARCHIVE)
@@ -468,7 +468,7 @@ def test_a_replacement_token_has_the_same_rights(tmp_path: Path) -> None:
                 assert (row["NewAccessorID"], row["SecretID"]) != (old, was["SecretID"])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_client_token_can_be_recovered_with_its_old_secret(tmp_path: Path) -> None:
     with snapkit.open(FRIDAY) as snap:
         tokens = snap.table("acl_tokens", reveal=True)
@@ -517,7 +517,7 @@ def test_objects_of_older_releases_are_recovered(archive: str, count: int, tmp_p
 # -- dependencies and new names
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_missing_dependency_is_an_error_unless_it_is_recovered_too(tmp_path: Path) -> None:
     with snapkit.serve(without(["namespaces", "acl_policies", "jobs"], tmp_path)) as cluster:
         client = client_of(cluster)
@@ -607,7 +607,7 @@ def test_a_job_of_which_only_the_source_remains_is_recovered_from_it(friday: Ser
         recover(client_of(friday), state, LOST[:1])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_single_run_of_a_job_is_refused() -> None:
     with snapkit.open(THURSDAY) as snap:
         run = next(key for key in snap.records("jobs") if "dispatch-" in key[1])
@@ -635,7 +635,7 @@ def test_objects_that_can_not_be_recovered_are_explained(wanted: list[Sequence[s
 WRONG: tuple[Any, ...] = ("gone", None, 3, b"x", [], {}, [3], [None], [{}], {b"a": 3}, {b"a": None}, -1, 1.5, True)
 
 
-@pytest.mark.repeats(after=2)
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("table", TABLES)
 def test_a_malformed_record_is_an_error_and_no_traceback(table: str, tmp_path: Path) -> None:
     with snapkit.open(FRIDAY) as snap:
@@ -665,7 +665,7 @@ def test_a_token_without_permission_is_refused(friday: ServedCluster) -> None:
 # -- files
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_files_are_private_and_their_commands_are_returned(tmp_path: Path) -> None:
     folder = tmp_path / "new" / "folder"
     written = write_files(THURSDAY, LOST, folder)

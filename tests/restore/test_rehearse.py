@@ -142,7 +142,7 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> mock.MagicMock:
     return server
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_decrypted_content_goes_only_to_the_directory_in_memory(
     server: mock.MagicMock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -162,7 +162,7 @@ def test_decrypted_content_goes_only_to_the_directory_in_memory(
     assert (server.call_args.kwargs["parent"], server.__exit__.call_count) == (tmp_path, 1)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("error", "has_leader", "jobs", "check"),
     [
@@ -219,7 +219,7 @@ def test_a_field_that_the_release_of_the_server_lacks_is_told_from_a_changed_rec
     assert all(part in message for part, message in zip(expected, messages, strict=True))
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("has_variables", [True, False])
 def test_a_root_key_that_the_server_lacks_fails_the_rehearsal(
     server: mock.MagicMock, monkeypatch: pytest.MonkeyPatch, has_variables: bool

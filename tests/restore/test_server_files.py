@@ -17,7 +17,7 @@ from snapkit.restore.data_directory.remaining_peers import remaining_peers
 from snapkit.restore.data_directory.server_files import write_server_directory
 from tests.conftest import path_of
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 PEERS = (RaftPeer("a", "192.0.2.1:4647"), RaftPeer("b", "192.0.2.2:4647"))
 
@@ -82,7 +82,6 @@ def test_a_directory_that_cannot_be_a_peer_is_refused(change, addresses):
         remaining_peers([one, Report("two", (), server=replace(second, **change))], addresses)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     ("given", "written"),
     [

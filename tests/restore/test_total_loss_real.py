@@ -82,7 +82,7 @@ def test_the_upload_waits_for_a_save_that_has_reached_each_node(site):
     site.wait_for_rows(db="121", queue="121")
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("has_variable", [True, False])
 def test_the_script_of_the_manual_keeps_the_data(site, has_variable):
     # This `systemctl` waits until the test has restarted the agent in whose directory it runs.
@@ -114,7 +114,7 @@ def restart_on_request(site):
             request.unlink()
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_the_owner_of_a_cache_gets_through_without_the_script(site):
     way_out = re.search(r"add `(--accept \S+)`", refusal(site))[1]
     outcomes = follow(site, confirmed(site, *way_out.split())[1])

@@ -14,7 +14,7 @@ from tests.conftest import path_of
 from tests.restore.restoring import CONFIRM, THURSDAY, client_of
 from tests.runbooks.lock_out.responder import READS_VARIABLES, answer_with, new_secret, obey, put_policy, token_names
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 NIGHTS = 7
 
 

@@ -9,7 +9,7 @@ from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import CONFIRM, THURSDAY
 from tests.runbooks.running import Notebook
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 DB = "variables/default/db"
 
 
@@ -95,7 +95,7 @@ def test_a_later_step_does_not_hide_that_an_earlier_one_had_another_baseline(cli
     assert "your change of `baseline`" in book.variables["run"].finish().todo[0]
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "change", [f"objects = [{DB!r}]", "backup = Path(backup)", "objects = objects * 2; run.plan(sorted(objects), True)"]
 )

@@ -23,7 +23,7 @@ def denied(operator, monkeypatch):
     return paths
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("kind", [snapkit.RestoreCluster, snapkit.UndoRestore])
 def test_a_restore_stops_before_its_plan(kind, denied):
     denied.add(Path("team").absolute())

@@ -13,7 +13,7 @@ from tests.restore import node_states
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY, client_of
 from tests.runbooks.lock_out.responder import answer_with, before_lock_out, obey, saved_secret
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 LOCK_OUT = "preflight.lock-out"
 WARNINGS = {"preflight.other-cluster": "ANOTHER CLUSTER", "archive.copy": "NOT A BACKUP", LOCK_OUT: "UNDOES A LOCK-OUT"}
 
@@ -83,7 +83,7 @@ def test_with_confirm_the_plan_refuses_until_its_error_is_accepted(check, cluste
     assert is_uploaded(run.restore)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("check", WARNINGS)
 def test_a_person_who_has_the_warning_in_the_prompt_goes_on(check, cluster, prompts, monkeypatch):
     run = connected(snapkit.RestoreCluster, cluster, backup=backup_with(check, cluster, monkeypatch))

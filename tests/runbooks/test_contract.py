@@ -27,6 +27,8 @@ from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import RUNBOOKS, run_cells
 from tests.support.ports import closed_address
 
+pytestmark = pytest.mark.runs("always")
+
 NOTEBOOKS = sorted(RUNBOOKS.glob("*.ipynb"))
 
 
@@ -72,7 +74,7 @@ def test_all_inputs_are_in_the_first_cell_and_no_cell_names_the_samples(path: Pa
     assert not [word for word in ("payments", "shop", "thursday", "../data") for cell in cells if word in cell.source]
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     "cluster_id", ["12345678", "01234567", "00000000", "1234e012", "12e45678", "0b010101", "a5fa5329"]
 )
@@ -98,7 +100,7 @@ def test_a_real_run_never_takes_the_sample(cluster: ServedCluster) -> None:
     assert cluster.changes == 0
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_practice_contacts_no_cluster_and_leaves_no_file(tmp_path: Path) -> None:
     backup = path_of("v1.8.4/monday")
     parameters = {"address": closed_address(), "backup": backup, "keystore": backup.parent / "keystore"}
@@ -108,7 +110,6 @@ def test_practice_contacts_no_cluster_and_leaves_no_file(tmp_path: Path) -> None
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("confirm", ["", "f806eeaf"])
 def test_nothing_is_written_without_a_confirmation(cluster: ServedCluster, confirm: str) -> None:
     run = planned_restore(cluster, confirm=confirm)
@@ -125,7 +126,7 @@ def test_nothing_is_written_without_a_confirmation(cluster: ServedCluster, confi
     assert cluster.changes == 0
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_second_run_repeats_neither_the_restore_nor_its_undo(cluster: ServedCluster, tmp_path: Path) -> None:
     client = Client(cluster.address, token=cluster.token)
     (tmp_path / "backups").mkdir()
@@ -146,7 +147,7 @@ def test_a_second_run_repeats_neither_the_restore_nor_its_undo(cluster: ServedCl
     assert client.find("/v1/var/later") is None
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_prompts_ask_for_the_token_once_and_the_record_has_the_confirmation(
     cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -163,7 +164,7 @@ def test_prompts_ask_for_the_token_once_and_the_record_has_the_confirmation(
     assert cluster.token not in repr(run.verdicts)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_token_is_recovered_only_once(cluster: ServedCluster) -> None:
     monday = path_of("v2.0.5/monday")
     with snapkit.open(monday) as backup:
@@ -207,7 +208,7 @@ def test_text_from_a_snapshot_stays_text() -> None:
     assert "\x1b" not in verdict._repr_html_() + repr(verdict)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_team_tests_its_copies_on_a_redacted_backup(tmp_path: Path) -> None:
     """As docs/runbooks.md describes it."""
     snapkit.redact_snapshot(path_of("v2.0.5/tuesday"), tmp_path / "redacted.snap")
@@ -221,7 +222,6 @@ def test_a_team_tests_its_copies_on_a_redacted_backup(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
-@pytest.mark.essential
 def test_a_wrong_answer_neither_rolls_back_nor_repeats_an_upload(
     cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

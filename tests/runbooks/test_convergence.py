@@ -86,7 +86,7 @@ def test_the_index_is_raised_with_acls_and_mutual_tls(tmp_path: Path) -> None:
         assert "rollback-upload" not in steps(cluster)
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_the_index_is_raised_for_clients_that_know_the_empty_servers(monkeypatch: pytest.MonkeyPatch) -> None:
     with PracticeCluster(installed("1.4.9"), servers=1) as cluster:
         steady = pids(cluster, "logs")
@@ -120,7 +120,7 @@ def test_the_index_is_not_raised_if_that_would_revert_a_write(monkeypatch: pytes
         assert client.get("/v1/var/written/since").value["Items"] == {"a": "b"}
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_without_a_remedy_the_runbook_fails_and_restarted_clients_cure_it(tmp_path: Path) -> None:
     with PracticeCluster(installed("1.11.3"), servers=1) as cluster:
         steady = pids(cluster, "logs")
@@ -150,7 +150,7 @@ run.restart_jobs()
 """
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_a_restore_in_place_survives_a_kill_while_nodes_are_ineligible(tmp_path: Path) -> None:
     """The clients have collected the first version of `web`, so they never report these dead allocations."""
     with PracticeCluster(installed("1.11.3"), servers=1, clients=3) as cluster:

@@ -100,7 +100,6 @@ def test_each_runbook_is_tested():
     assert CHANGES.keys() == {path.stem for path in RUNBOOKS.glob("*.ipynb")}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", CHANGES)
 def test_a_changed_parameter_and_a_rerun_from_each_step(name, cluster):
     incident = Incident(name, cluster)
@@ -111,7 +110,7 @@ def test_a_changed_parameter_and_a_rerun_from_each_step(name, cluster):
         assert not re.search("must be repeated|could not confirm|Changed since then", summary.text), first
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", WITH_CLUSTER)
 def test_a_job_that_is_purged_after_the_last_step(name, cluster):
     incident = Incident(name, cluster)
@@ -121,7 +120,7 @@ def test_a_job_that_is_purged_after_the_last_step(name, cluster):
     assert (after.text, after.todo) != (before.text, before.todo)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", WITH_CLUSTER)
 def test_a_cluster_that_fails_after_the_last_step_confirms_nothing_until_it_is_back(name, cluster):
     incident = Incident(name, cluster)
@@ -138,7 +137,7 @@ def test_a_cluster_that_fails_after_the_last_step_confirms_nothing_until_it_is_b
 # -- recover-objects
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_object_that_the_run_has_recovered_is_not_called_deleted(cluster):
     incident = Incident("recover-objects", cluster)
     incident.rerun(3, objects=[WEB])
@@ -160,7 +159,7 @@ def recovery(cluster):
     return Incident("recover-objects", cluster, backup=FRIDAY, objects=[VARIABLE])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_one_object_and_then_the_next(recovery):
     assert f"still deleted: {WEB}." in recovery.checked_summary().text
     with pytest.raises(StepFailedError, match="is empty") as stop:
@@ -173,7 +172,7 @@ def test_one_object_and_then_the_next(recovery):
     assert (missing.text, "older" in repr(missing)) == ("Since the backup: 0 objects deleted and 0 changed.", False)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_only_a_write_of_the_selected_objects_is_claimed(recovery):
     assert "already written" in recovery.runbook.recover().text
     recovery.runbook.plan("jobs/default/node-exporter")
@@ -181,7 +180,7 @@ def test_only_a_write_of_the_selected_objects_is_claimed(recovery):
     assert (verdict.text.startswith("Nothing was written"), VARIABLE in verdict.outcome) == (True, True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_recovered_object_that_is_changed_or_deleted_again_is_not_ok(recovery):
     run = recovery.runbook
     assert run.finish().ok
@@ -203,7 +202,7 @@ def test_a_recovered_token_is_not_listed_as_deleted(cluster):
 # -- restore-cluster and undo-restore
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", ["restore-cluster", "undo-restore"])
 def test_another_restore_after_the_last_step(name, cluster):
     incident = Incident(name, cluster)
@@ -247,7 +246,7 @@ def test_a_client_or_a_server_that_fails_after_its_step(cluster, monkeypatch):
 # -- lost-token
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_restore_brings_the_leaked_token_back_after_the_last_step(cluster):
     client = client_of(cluster)
     client.put("/v1/acl/token", {"Name": "leaked", "Type": "client", "Policies": ["none"]})

@@ -85,7 +85,7 @@ def test_a_large_frame_says_what_it_omits_and_an_empty_one_says_so(run: snapkit.
     assert repr(run.run_step("Empty", lambda: run.ok("Down:", JOBS[:0]))) == "OK: Down:\nNo rows."
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_masked_cell_stays_a_mask(run: snapkit.Runbook) -> None:
     with snapkit.open(path_of("v2.0.5/monday")) as snap:
         masked = snap.table("acl_tokens", ["SecretID"])

@@ -20,7 +20,7 @@ def test_the_introduction_has_one_warning(name):
     assert re.findall(r"(?m)^\*\*.*", visible) == [warning]
 
 
-@pytest.mark.repeats(after=2)
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("name", NOTEBOOKS)
 def test_each_step_of_the_summary_is_a_heading(name):
     run = run_cells(name)

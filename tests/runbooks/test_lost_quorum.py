@@ -46,7 +46,7 @@ def test_the_recovered_cluster_must_have_the_saved_state(monkeypatch, tmp_path, 
         assert "It has the saved state." in run.check().text
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("is_outdated", [False, True], ids=["no confirm", "confirm for other parameters"])
 def test_peers_json_needs_a_confirmation(is_outdated, monkeypatch):
     run = without_leader(monkeypatch, 3, 1)

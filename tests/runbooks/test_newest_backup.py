@@ -50,7 +50,7 @@ def connected(kind, cluster, backup="prod", **options):
     return runbook
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("kind", RUNBOOKS)
 @pytest.mark.parametrize(
     ("older", "newer", "content", "reason"),
@@ -122,7 +122,7 @@ def test_the_encrypted_copy_of_a_backup_is_no_newer_backup(cluster, monkeypatch)
     assert connected(snapkit.RestoreCluster, cluster).choose_backup().status == "ok"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_damaged_backup_is_skipped_and_the_confirmation_says_so(cluster):
     backups("nomad-2.snap", FRIDAY.read_bytes()[:3000])
     runbook = connected(snapkit.RestoreCluster, cluster)
@@ -196,7 +196,7 @@ def test_the_summary_names_the_plaintext_and_a_recipient_that_was_left_out(has_k
     assert "not encrypted for all recipients. Cause: line 2" in repr(runbook.finish())
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_restore_finishes_with_a_backup_that_could_not_be_encrypted(cluster):
     runbook = connected(snapkit.RestoreCluster, cluster, THURSDAY, confirm=CONFIRM, work="work")
     runbook.choose_backup(), runbook.plan(accept="preflight.data-lost"), runbook.restore()
@@ -218,7 +218,7 @@ def test_a_restore_with_an_ssh_identity_ends_with_a_backup_too(cluster, monkeypa
     assert "Correct `encrypt_to`" in repr(runbook.finish())
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("backup", "is_task"), [("prod", True), ("prod/*.snap", True), ("prod/latest.snap", False)])
 def test_a_drill_needs_a_recent_backup_unless_the_file_is_named(backup, is_task):
     written(Path("prod"), "latest.snap", made(created=datetime(2020, 1, 1, tzinfo=UTC)))

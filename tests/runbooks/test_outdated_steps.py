@@ -33,7 +33,7 @@ def recovered(cluster):
     return run_cells("recover-objects", address=cluster.address, backup="old.snap", objects=FIRST, confirm=CONFIRM)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_new_plan_outdates_the_later_steps_but_not_their_writes(recovered):
     recovered.plan(SECOND)
     summary = recovered.finish()
@@ -46,7 +46,7 @@ def test_a_new_plan_outdates_the_later_steps_but_not_their_writes(recovered):
     assert (summary.label, FIRST in summary.text, SECOND in summary.text) == ("OK", True, True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_failed_attempt_keeps_the_writes_of_the_one_before(recovered):
     recovered.plan(SECOND)
     recovered._confirm = "01234567"
@@ -56,7 +56,7 @@ def test_a_failed_attempt_keeps_the_writes_of_the_one_before(recovered):
         recovered.finish()
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_second_run_of_a_cell_keeps_its_write_in_the_summary(cluster):
     client_of(cluster).put("/v1/acl/token", {"Name": "leaked", "Type": "client", "Policies": ["none"]})
     run = run_cells("lost-token", address=cluster.address, leaked="leaked", confirm=CONFIRM)
@@ -65,7 +65,6 @@ def test_a_second_run_of_a_cell_keeps_its_write_in_the_summary(cluster):
     assert run.finish().text.count("Deleted the token") == 1
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "method", "title"),
     [
@@ -85,7 +84,7 @@ def test_each_runbook_keeps_only_the_verdicts_up_to_a_repeated_step(name, method
     assert "must be repeated" in run.finish().text
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_teams_step_is_outdated_too_and_outdates_only_the_teams_steps(cluster):
     run = snapkit.RecoverObjects(address=cluster.address, backup=THURSDAY)
     run.run_step("Page", lambda: None), run.connect(), run.run_step("Smoke test", lambda: None)
@@ -95,7 +94,7 @@ def test_a_teams_step_is_outdated_too_and_outdates_only_the_teams_steps(cluster)
     assert list(run.verdicts) == ["Page", "Connect"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_failure_outlasts_the_repetition_of_an_earlier_step():
     run = snapkit.Runbook(practice=True)
     run.run_step("First", lambda: None)
@@ -106,7 +105,7 @@ def test_a_failure_outlasts_the_repetition_of_an_earlier_step():
         run.finish()
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_no_summary_denies_the_write_of_a_teams_step(cluster):
     first, later = (snapkit.Runbook(address=cluster.address, work="work") for _ in range(2))
     first.connect()
@@ -118,7 +117,7 @@ def test_no_summary_denies_the_write_of_a_teams_step(cluster):
     assert later.finish().text.endswith("snapkit has changed nothing in this run.")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("check", "label"), [("rehearse.missing", "WARNING"), ("rehearse.key-external", "OK")])
 def test_a_rehearsal_with_an_error_does_not_pass_a_teams_step(check, label, monkeypatch):
     result = rehearse.Rehearsal((rehearse.CHECKS[check].finding("here", "Something"),), "1.11.3")

@@ -102,7 +102,7 @@ def test_there_is_no_line_if_nothing_was_deleted(client):
     assert "objects = " not in repr(stop.value.verdict)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_line_has_patterns_for_whole_namespaces_and_no_tokens():
     odd = 'a"\\\n\N{GRINNING FACE}'
     deleted = [("namespaces", "shop"), ("jobs", "shop", "web"), ("acl_policies", "shop"), ("jobs", "x", odd)]
@@ -201,7 +201,7 @@ def test_a_new_secret_keeps_the_summary_open_and_a_deleted_token_is_not_suggeste
     assert (summary.status, len(summary.todo)) == ("warning", 1)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_second_run_of_the_step_keeps_its_writes_and_their_tasks(client):
     token = "/".join(ON_CALL)
     client.delete(f"/v1/acl/token/{ON_CALL[1]}")
@@ -247,7 +247,7 @@ def checked(client, backup, objects):
     return " ".join(task for task in tasks if "deploy them again" not in task), summary.text
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize(
     ("objects", "words", "file"),
     [

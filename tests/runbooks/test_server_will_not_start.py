@@ -103,7 +103,7 @@ def test_a_server_that_responds_without_a_leader_prevents_the_rescue(tmp_path: P
     assert run.check_others().status == "warning"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("doubt", ["", "no token", "another ID", "it can start", "no leader"])
 def test_a_copy_of_a_repaired_server_is_not_rescued_in_silence(doubt, tmp_path, monkeypatch):
     disk = damaged_disk("1.11.3", "log-gone" if doubt == "it can start" else "freelist", tmp_path / "disk")
@@ -152,7 +152,7 @@ def test_a_backup_that_is_newer_than_the_disk_is_rescued_instead(tmp_path: Path)
     assert "the state at entry 170" in run.rescue().text
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.nomad
 @pytest.mark.filterwarnings("ignore:.*Newer writes can't be counted")  # The test has damaged the log.
 @pytest.mark.parametrize(
@@ -191,7 +191,7 @@ def test_the_runbook_leads_from_a_panic_to_a_running_server(
     assert files_of(disk / "server.damaged" / "raft") == before
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_no_directory_is_prepared_without_a_confirmation(tmp_path: Path) -> None:
     disk, work = damaged_disk("1.11.3", "state-cut", tmp_path / "disk"), tmp_path / "work"
     with pytest.raises(StepFailedError, match="nothing was written"):

@@ -20,7 +20,7 @@ from tests.investigate.fleet.series import HERE, made
 from tests.restore.restoring import CONFIRM, FRIDAY, THURSDAY
 from tests.runbooks.running import run_cells
 
-pytestmark = [pytest.mark.essential, pytest.mark.usefixtures("operator")]
+pytestmark = [pytest.mark.runs("always"), pytest.mark.usefixtures("operator")]
 
 
 @pytest.fixture(autouse=True)
@@ -129,7 +129,7 @@ def test_an_ineligible_client_is_a_task_only_on_new_servers(restore, has_new_ser
     assert (verdict.status, bool(verdict.todo)) == ("warning", has_new_servers)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_new_backup_that_needs_the_keystore_is_a_reminder(restore, monkeypatch):
     report = snapkit.verify(path_of("v1.8.4/tuesday"))
     monkeypatch.setattr("snapkit.runbooks.steps.restore.final_steps._verify_new_backup", lambda *_: report)

@@ -30,7 +30,6 @@ def test_a_missing_verdict_skips_the_test_with_a_reason() -> None:
         verdict_of("a new one")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("damage", DAMAGES, ids=lambda damage: damage.name)
 def test_a_damaged_archive_is_reproducible_and_differs_from_its_base(damage: Damage) -> None:
     base = valid_archive(damage.base)

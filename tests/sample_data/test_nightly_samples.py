@@ -9,8 +9,6 @@ from snapkit._internal.schema.codec import go_time, walk
 from tests.conftest import DATA
 from tests.tools.nightly_samples import DAYS, WEEKS, records_of, write_week
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture(params=WEEKS)
 def name(request):

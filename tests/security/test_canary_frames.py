@@ -240,7 +240,7 @@ def inspected(value, depth=3):
         yield from inspected(child, depth - 1)
 
 
-@pytest.mark.parametrize("shape", [pytest.param("a table", marks=pytest.mark.essential), *list(SHAPES)[1:]])
+@pytest.mark.parametrize("shape", [pytest.param("a table", marks=pytest.mark.runs("always")), *list(SHAPES)[1:]])
 def test_no_output_has_a_real_value(shape):
     frame = eval(SHAPES[shape], {"t": table(), "pd": pd})
     texts = {code: shown(code, frame) for code in lines(OUTPUTS)}
@@ -272,7 +272,7 @@ def test_no_copy_and_no_inspector_has_a_real_value(shape):
         assert not CANARY.search(str(texts)), code
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("column", ["c", "Command"])
 def test_a_cell_has_no_real_value_for_tools(column):
     cell = table()[column].iloc[0]
@@ -297,7 +297,7 @@ def test_no_verbose_traceback_has_a_real_value(code):
     assert not CANARY.search(tracebacks(caught.value, verbose=True))
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_interrupted_search_shows_no_real_value():
     """Ctrl-C arrives while pandas has the real values in its variables."""
     column = table().c

@@ -22,8 +22,7 @@ CORPUS = sorted((ROOT / "tests" / "security" / "corpus").iterdir())
 SHARES = 8
 
 
-@pytest.mark.repeats(after=3)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize("share", range(SHARES))
 def test_saved_inputs_are_read_or_refused(share: int) -> None:
     assert len(CORPUS) > 100
@@ -60,8 +59,7 @@ EXTREMES: dict[str, Callable[[Any], Any]] = {
 }
 
 
-@pytest.mark.repeats(after=2)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("extreme", EXTREMES)
 def test_extreme_values_are_read_or_refused(extreme: str) -> None:
     """A huge number must not cause a huge loop, and no value is certain to have the expected type."""

@@ -214,7 +214,6 @@ BOMB = """
 """
 
 
-@pytest.mark.slow
 def test_2_gb_in_2_mb_are_refused_before_they_fill_the_memory() -> None:
     ratio, record, total, *metas, other = capped.run(BOMB).splitlines()
     assert ratio.startswith("LimitError: ")
@@ -283,7 +282,6 @@ WIDE = """
 """
 
 
-@pytest.mark.slow
 def test_wide_long_and_many_records_are_read() -> None:
     assert capped.run(WIDE).splitlines() == ["whole"] * 5
 

@@ -14,7 +14,6 @@ from tests.support.odd_input import odd_records, real_state
 pytestmark = pytest.mark.filterwarnings("ignore:Not searched")  # A changed variable can't be decrypted.
 
 
-@pytest.mark.slow
 @settings(max_examples=20)
 @given(st.lists(odd_records(), min_size=1, max_size=3))
 @example([forge.record(BY_TABLE["scaling_events"].byte, {"JobID": [], "ScalingEvents": {"group": [{"Time": 5}]}})])
@@ -22,7 +21,6 @@ def test_records_with_unusual_values_can_be_investigated(records: list[bytes]) -
     holds(forge.archive(forge.state(*records)))
 
 
-@pytest.mark.slow
 @settings(max_examples=6)
 @given(st.data())
 def test_a_real_state_with_random_changes_can_be_investigated(data: st.DataObject) -> None:

@@ -24,7 +24,7 @@ def _backups(tmp_path, monkeypatch):
         Path(f"{day}.snap").write_bytes(backup(day))
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "command",
     [
@@ -63,7 +63,7 @@ def test_conditions_and_search_find_a_tag():
     assert "services" in set(snapkit.open("0.snap").search(PLAIN_TAG)["Table"])
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("profile", ["share", "training", "strict"])
 def test_a_redacted_copy_has_no_secrets_and_passes_the_check(profile):
     run("redact", "0.snap", "copy.snap", "--profile", profile)
@@ -105,7 +105,7 @@ def failed_task(config, message, *, has_template=True):
     return samples.archive({"allocs": [alloc]})
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("config", "message"), DRIVER_ERRORS)
 def test_a_value_from_a_template_is_not_in_the_error_of_a_driver(config, message):
     original = failed_task(config, message)

@@ -5,7 +5,7 @@ import pytest
 from snapkit.snapshot.cluster_identity import ClusterIdentity, compare, server_ids
 from snapkit.snapshot.lineages import Moment, generations, lineages, proof_of_overlap
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 
 @pytest.mark.parametrize(

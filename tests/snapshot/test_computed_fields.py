@@ -175,7 +175,7 @@ def test_tokens_and_roles_have_their_policies_by_default(file: Path, open_: Open
     assert '"read"' in output_of("show", file, "acl_roles")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_link_to_a_role_is_not_compared_with_its_name(file: Path, open_: Open) -> None:
     tokens = open_(file).acl_tokens
     for roles in (tokens.Roles, tokens.explode("Roles").Roles):
@@ -234,14 +234,14 @@ def test_flags_that_the_server_did_not_encode_stay(open_: Open) -> None:
     assert snap._as_in_api("job_submissions", 0, reveal=True)["VariableFlags"] == {"sum": "1+1"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_payload_that_would_be_too_large_stays_compressed(open_: Open) -> None:
     bomb = compress_payload(bytes(MAX_PAYLOAD + 1))
     snap = open_(samples.archive({"jobs": [RUN | {"Payload": bomb}]}))
     assert snap.table("jobs", ["Payload"], reveal=True).Payload.tolist() == [bomb]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_computed_values_are_masked_like_their_sources(open_: Open) -> None:
     secret = "q8Zr2LmX9vTb4KpW7nYd3HsC6fJg1AeU"
     free_text = f"rejected {secret}"
@@ -288,7 +288,6 @@ def with_odd_value(value: Any, odd: Any) -> list[Any]:
     return variants
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("odd", [None, -7, 1.5, b"\xff%", [None, [1]], {1: {"ID": []}}], ids=repr)
 def test_an_odd_record_never_stops_an_object_from_being_shown(odd: Any) -> None:
     for changed, (first, *rest) in STATE.items():

@@ -76,7 +76,6 @@ def test_rows_that_only_lack_a_value_are_counted(filter: str, rows: int, lacking
     assert in_grid(EVENTS, filter) == (rows - lacking, "")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("table", "where", "expected"),
     [
@@ -111,7 +110,7 @@ def test_a_grid_counts_objects_in_both_kinds_of_columns(file: Path, column: str)
     assert (count, counts(notes)) == (1, [1])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     "where",
     [

@@ -177,7 +177,6 @@ def test_an_invalid_condition_is_an_error_that_says_where(text: str) -> None:
     assert raised.value.advice
 
 
-@pytest.mark.slow
 @settings(max_examples=120, deadline=None)
 @given(st.text(alphabet="Rab.[]\"'~!=<>() 0123,\\not inadr", max_size=40))
 def test_any_text_is_a_condition_or_an_error(text: str) -> None:
@@ -305,7 +304,6 @@ def test_the_groups_of_a_pattern_are_not_captured() -> None:
     assert parse_condition("Name ~ '(((a)))(?P<name>b)'").matches({"Name": "ab"})
 
 
-@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(
     st.lists(st.sampled_from([*"aK1 /|()?*+.^$", "[^a]", "[0-9]", "(?i)", r"\b"]), min_size=1, max_size=6).map("".join),

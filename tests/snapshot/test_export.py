@@ -24,6 +24,8 @@ from snapkit.snapshot.masked_jobs import REFUSED_FIELD
 from snapkit.snapshot.snapshot import DEFAULT_LISTS
 from tests.support import samples
 
+pytestmark = pytest.mark.runs("always")
+
 Open = Callable[[str], snapkit.Snapshot]
 
 each_archive = pytest.mark.parametrize("archive", ["v2.0.5/friday", "every-table/every-table"])
@@ -86,8 +88,7 @@ def expected(snap: snapkit.Snapshot, table: str) -> list[dict[str, str]]:
     ]
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @each_archive
 @each_format
 def test_every_table_is_exported_as_it_is_shown(archive: str, form: str, opened: Open, tmp_path: Path) -> None:
@@ -121,7 +122,7 @@ def test_every_table_is_exported_as_it_is_shown(archive: str, form: str, opened:
         assert theirs == ours
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @each_format
 def test_large_numbers_and_times_keep_their_precision(
     form: str, open_: Callable[..., snapkit.Snapshot], tmp_path: Path
@@ -201,7 +202,7 @@ def test_an_empty_table_is_exported_with_its_columns(opened: Open, tmp_path: Pat
     assert read_back(tmp_path / "out.sqlite", "csi_volumes") == []
 
 
-@pytest.mark.essential(cases=5)
+@pytest.mark.runs("always", cases=5)
 @each_format
 @pytest.mark.parametrize("there", ["file", "link"])
 def test_an_existing_file_is_replaced_only_with_overwrite(form: str, there: str, opened: Open, tmp_path: Path) -> None:
@@ -222,7 +223,6 @@ def test_an_existing_file_is_replaced_only_with_overwrite(form: str, there: str,
     assert len(read_back(target, "nodes")) == len(snap.nodes)
 
 
-@pytest.mark.essential
 def test_an_existing_folder_is_never_replaced(opened: Open, tmp_path: Path) -> None:
     for overwrite in (False, True):
         with pytest.raises(TargetExistsError):
@@ -230,7 +230,7 @@ def test_an_existing_folder_is_never_replaced(opened: Open, tmp_path: Path) -> N
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential(cases=4)
+@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize(
     ("target", "kwargs", "kind", "message"),
     [
@@ -255,7 +255,7 @@ def test_a_failed_export_is_explained_and_leaves_no_file(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential(cases=5)
+@pytest.mark.runs("always", cases=5)
 @each_format
 @pytest.mark.parametrize("whole", [True, False], ids=["all tables", "one table"])
 def test_an_unreadable_record_leaves_no_file(
@@ -268,7 +268,6 @@ def test_an_unreadable_record_leaves_no_file(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential
 @each_format
 def test_an_interrupted_export_leaves_no_file(
     form: str, opened: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -310,7 +309,7 @@ def test_hostile_names_and_values_are_not_executed(
     assert list(found.items())[:3] == list(row.items())
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("form", "tables"),
     [
@@ -329,7 +328,6 @@ def test_the_error_names_the_database_that_refuses_a_table(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.essential
 def test_nobody_else_can_read_a_duckdb_file_while_it_is_written(
     open_: Callable[..., snapkit.Snapshot], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -347,7 +345,6 @@ def test_nobody_else_can_read_a_duckdb_file_while_it_is_written(
     assert (tmp_path / "out.duckdb").stat().st_mode & 0o777 == 0o600
 
 
-@pytest.mark.essential
 def test_text_in_csv_is_never_a_formula(tmp_path: Path) -> None:
     texts = ["=1+1", "+1", "-1", "@daily", "\t=1", "a=1", "", "a\n=1"]
     source = samples.archive({"acl_policies": [{"Name": str(i), "Description": text} for i, text in enumerate(texts)]})
@@ -359,7 +356,7 @@ def test_text_in_csv_is_never_a_formula(tmp_path: Path) -> None:
     assert list(pd.read_parquet(tmp_path / "out.parquet")["Description"]) == texts, "as it is"
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @each_format
 def test_the_size_of_the_batches_does_not_change_an_export(form, open_, tmp_path, monkeypatch):
     """Only the last record shows that a column needs text in SQLite, and which type an unknown field has."""
@@ -379,7 +376,6 @@ def test_the_size_of_the_batches_does_not_change_an_export(form, open_, tmp_path
 TOKEN = samples.archive({"acl_tokens": [{"AccessorID": "a", "SecretID": "hunter2"}]})
 
 
-@pytest.mark.essential
 @each_format
 def test_an_export_is_private_and_masked(form: str, tmp_path: Path) -> None:
     [exported] = export(TOKEN, tmp_path / "out", format=form)
@@ -388,7 +384,6 @@ def test_an_export_is_private_and_masked(form: str, tmp_path: Path) -> None:
     assert b"hunter2" not in exported.path.read_bytes()
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("name", ["out.csv", "out.sqlite"])
 def test_a_file_that_appears_during_an_export_is_kept(
     name: str, open_: Callable[..., snapkit.Snapshot], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -406,14 +401,12 @@ def test_a_file_that_appears_during_an_export_is_kept(
     assert (tmp_path / name).read_text() == "mine"
 
 
-@pytest.mark.essential
 def test_revealed_secrets_that_others_can_read_get_a_warning(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit._internal.file_privacy._why_shared", lambda _: "is on a share")
     with pytest.warns(UserWarning, match="is on a share"):
         export(TOKEN, tmp_path / "out.csv", reveal=True)
 
 
-@pytest.mark.essential
 def test_an_export_has_neither_metadata_nor_control_characters(tmp_path: Path) -> None:
     node = {"ID": "n", "Name": "\x9b\u202e", "Meta": {"team": "hunter2"}}
     export(samples.archive({"nodes": [node]}), tmp_path / "out.jsonl")
@@ -422,7 +415,6 @@ def test_an_export_has_neither_metadata_nor_control_characters(tmp_path: Path) -
     assert text.isascii()
 
 
-@pytest.mark.essential
 def test_a_failed_checkpoint_of_duckdb_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Closing the database would ignore the failure."""
     connect = duckdb.connect

@@ -15,8 +15,10 @@ from snapkit.snapshot.from_raft_directory import peers_json, write_raft_snapshot
 from tests.cli import failed, run
 from tests.conftest import DATA, RAFT_DIRECTORIES, path_of
 
+pytestmark = pytest.mark.runs("always")
 
-@pytest.mark.essential(cases=1)
+
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", RAFT_DIRECTORIES)
 def test_the_archive_has_the_same_records_and_can_be_restored(name: str, tmp_path: Path) -> None:
     target = tmp_path / "out.snap"
@@ -46,7 +48,7 @@ def test_while_servers_are_upgraded_one_by_one_each_gets_its_id() -> None:
     assert [peer["id"] for peer in json.loads(peers_json(servers))] == ["10.0.0.5:4647", "7f02"]
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_an_embedded_cluster_restores_it(tmp_path: Path) -> None:
     target = tmp_path / "out.snap"
     with snapkit.open(DATA / "v2.0.5" / "raft-snapshots") as copy:
@@ -57,7 +59,6 @@ def test_an_embedded_cluster_restores_it(tmp_path: Path) -> None:
         assert ("shop", "web") in [(job["Namespace"], job["ID"]) for job in client.jobs()]
 
 
-@pytest.mark.essential
 def test_an_unsuitable_source_or_target_is_an_error(tmp_path: Path) -> None:
     target = tmp_path / "out.snap"
     target.write_bytes(b"")
@@ -84,7 +85,6 @@ def test_the_command_writes_it_and_names_the_manual(tmp_path: Path) -> None:
     assert "Remove --table" in told
 
 
-@pytest.mark.essential
 def test_a_server_without_a_vote_gets_none() -> None:
     servers = [{"ID": f"id-{suffrage}", "Address": "10.0.0.5:4647", "Suffrage": suffrage} for suffrage in (0, 1)]
     assert [peer["non_voter"] for peer in json.loads(peers_json(servers))] == [False, True]

@@ -13,6 +13,8 @@ from snapkit.errors import AmbiguousError, NotInSnapshotError
 from snapkit.snapshot.ids import match_prefix, resolve_prefix
 from tests.conftest import path_of
 
+pytestmark = pytest.mark.runs("always")
+
 IDS = st.lists(st.builds(lambda n: str(uuid.UUID(int=n)), st.integers(0, 2**128 - 1)), min_size=1, unique=True)
 
 

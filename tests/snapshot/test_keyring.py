@@ -25,6 +25,8 @@ from snapkit.snapshot.wrapped_root_keys import AlteredError, KeyringError, Wrong
 from tests.conftest import ARCHIVES, DATA, ORACLES, path_of
 from tests.support import samples
 
+pytestmark = pytest.mark.runs("always")
+
 Open = Callable[..., snapkit.Snapshot]
 
 IN_ARCHIVE = ["v2.0.5/monday", "v2.0.5/tuesday", "v2.0.5/wednesday", "v2.0.5/thursday", "v2.0.5/friday"]
@@ -41,7 +43,7 @@ def keystore(archive: str) -> Path | None:
     return DATA / archive.partition("/")[0] / "keystore" if archive in IN_KEYSTORE else None
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("archive", IN_ARCHIVE + IN_KEYSTORE)
 def test_unlock_returns_the_variables_of_the_live_cluster(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -89,7 +91,7 @@ def flip_bit(data: bytes, at: int = -1) -> bytes:
     return data[:at] + bytes([data[at] ^ 1]) + (data[at + 1 :] if at != -1 else b"")
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("table", "change", "kind", "place"),
     [
@@ -154,7 +156,6 @@ def test_one_variable_that_can_not_be_decrypted_does_not_hide_the_others(
     assert found.drop(index=[locked]).equals(before.drop(index=[locked]))
 
 
-@pytest.mark.essential
 def test_one_damaged_root_key_does_not_hide_the_others(sealed: Sealed) -> None:
     (wrapped,) = sealed.root_keys.WrappedKeys.iloc[0]
     records = [{"KeyID": "damaged", "WrappedKeys": [5]}, {"KeyID": sealed.key_id, "WrappedKeys": [wrapped]}]
@@ -178,7 +179,6 @@ def test_the_keystore_in_a_data_directory_is_read_with_its_state(open_: Open, tm
         open_(tmp_path).unlock()
 
 
-@pytest.mark.essential
 def test_a_variable_is_bound_to_the_id_of_its_key(open_: Open) -> None:
     """The key's ID is authenticated with the data."""
     snap = open_(path_of("v2.0.5/monday"))
@@ -230,7 +230,6 @@ def test_keys_that_a_browser_renamed_are_named(open_: Open, tmp_path: Path) -> N
     assert "nks (1).json was ignored" in caught.value.advice
 
 
-@pytest.mark.essential
 def test_an_altered_keystore_file_decrypts_nothing(open_: Open, tmp_path: Path) -> None:
     for path in (DATA / "v1.8.4" / "keystore").iterdir():
         document = json.loads(path.read_text())
@@ -239,7 +238,6 @@ def test_an_altered_keystore_file_decrypts_nothing(open_: Open, tmp_path: Path) 
         open_(path_of("v1.8.4/monday")).unlock(tmp_path)
 
 
-@pytest.mark.essential
 def test_an_unreadable_keystore_is_an_error(open_: Open, tmp_path: Path) -> None:
     with pytest.raises(SourceError, match="can't be read"):
         open_(path_of("v1.8.4/monday")).unlock(tmp_path / "nowhere")
@@ -295,7 +293,7 @@ def test_a_flipped_bit_anywhere_in_a_variable_is_refused(sealed: Sealed) -> None
                 keyring.open_variable(namespace, path, row["KeyID"], altered)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ["WrappedDataEncryptionKey", "WrappedRSAKey", "KeyEncryptionKey"])
 def test_a_flipped_bit_anywhere_in_a_wrapped_key_is_refused(name: str, sealed: Sealed) -> None:
     value = sealed.root_keys.WrappedKeys.iloc[0][0][name]
@@ -315,8 +313,7 @@ LOOSE = re.compile(
 )
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("release", ["v1.4.14", "v1.8.4"])
 def test_a_flipped_bit_anywhere_in_a_keystore_file_is_refused(release: str, tmp_path: Path) -> None:
     (original,) = (DATA / release / "keystore").iterdir()
@@ -337,7 +334,6 @@ def test_a_flipped_bit_anywhere_in_a_keystore_file_is_refused(release: str, tmp_
     assert refused > (len(data) - len(loose)) * 0.95
 
 
-@pytest.mark.essential
 def test_the_unused_bits_of_base64_are_refused(tmp_path: Path) -> None:
     (original,) = (DATA / "v1.4.14" / "keystore").iterdir()
     text = original.read_text()
@@ -416,7 +412,6 @@ def test_both_name_formats_of_keystore_files_work(name: str, sealed: Sealed, tmp
     assert Keyring(sealed.with_key(KeyEncryptionKey=None).objects, tmp_path).material(sealed.key_id) == "here"
 
 
-@pytest.mark.essential
 def test_the_1_7_name_of_the_signing_key_works(sealed: Sealed, tmp_path: Path) -> None:
     (wrapped,) = sealed.root_keys.WrappedKeys.iloc[0]
     old = {
@@ -439,7 +434,6 @@ def test_a_kms_with_its_own_name_in_a_keystore_is_named(sealed: Sealed, tmp_path
         keyring.key(sealed.key_id)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "changes",
     [
@@ -464,7 +458,6 @@ def test_a_keystore_file_that_nomad_would_not_write_is_refused(
     assert caught.value.advice
 
 
-@pytest.mark.essential
 def test_two_different_copies_of_a_key_are_refused(sealed: Sealed, tmp_path: Path) -> None:
     nonce, kek = bytes(12), bytes(32)
     other = base64.b64encode(nonce + AESGCM(kek).encrypt(nonce, bytes(32), None)).decode()
@@ -476,7 +469,6 @@ def test_two_different_copies_of_a_key_are_refused(sealed: Sealed, tmp_path: Pat
     assert caught.value.message == "The two copies of the key differ."
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("plain", [b"5", b"[]", b'{"a": 5}', b"{", b"\xff", b"[" * 100_000])
 def test_a_variable_that_decrypts_to_invalid_items_is_an_error(plain: bytes, sealed: Sealed) -> None:
     keyring, nonce = Keyring(sealed.objects), bytes(12)
@@ -485,7 +477,6 @@ def test_a_variable_that_decrypts_to_invalid_items_is_an_error(plain: bytes, sea
         keyring.open_variable("n", "p", sealed.key_id, data)
 
 
-@pytest.mark.essential
 def test_repr_shows_no_key(sealed: Sealed) -> None:
     keyring = Keyring(sealed.objects)
     key = keyring.key(sealed.key_id)
@@ -519,7 +510,7 @@ def counted(snap: snapkit.Snapshot, table: str, name: str) -> dict[str, int]:
     return {key: named.count(key) for key in set(named) - {""}}
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_the_report_lists_each_key_and_its_uses(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -551,7 +542,7 @@ def test_the_age_of_a_key_depends_on_the_given_time(open_: Open) -> None:
     assert list(snap.keyring(now=created + pd.Timedelta(days=400)).Age) == [pd.Timedelta(days=400)]
 
 
-@pytest.mark.essential(cases=2)
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize(
     ("table", "change", "material", "orphaned"),
     [
@@ -569,7 +560,7 @@ def test_the_report_shows_missing_keys(
     assert list(found.Variables) == [4]
 
 
-@pytest.mark.essential(cases=3)
+@pytest.mark.runs("always", cases=3)
 @pytest.mark.parametrize(
     ("state", "orphaned"),
     [(b"active", ""), (b"prepublished", ""), (b"inactive", "unused"), (b"rekeying", "unused"), (None, "unused")],
@@ -605,7 +596,6 @@ def test_the_keystore_of_another_cluster_is_reported_as_unused(open_: Open) -> N
     ]
 
 
-@pytest.mark.essential
 def test_the_report_shows_no_key(open_: Open) -> None:
     snap = open_(path_of("v2.0.5/monday"))
     (wrapped,) = snap.get("root_keys", *snap.root_keys.index, reveal=True)["WrappedKeys"]
@@ -614,14 +604,12 @@ def test_the_report_shows_no_key(open_: Open) -> None:
     assert wrapped["WrappedDataEncryptionKey"]["ciphertext"] not in shown
 
 
-@pytest.mark.essential
 def test_a_damaged_key_file_is_not_called_intact(sealed: Sealed, tmp_path: Path) -> None:
     [file] = keystore_file(sealed, tmp_path, KEK=base64.b64encode(bytes(32)).decode()).iterdir()
     with pytest.raises(WrongKeyError):
         intact_key_in_file(file)
 
 
-@pytest.mark.essential
 def test_a_key_is_needed_until_the_servers_and_the_client_have_ended_its_allocation(open_: Open) -> None:
     statuses = {"running": ("stop", "running"), "wanted": ("run", "complete"), "ended": ("stop", "complete")}
     allocs = [
@@ -638,7 +626,6 @@ def test_a_key_is_needed_until_the_servers_and_the_client_have_ended_its_allocat
     }
 
 
-@pytest.mark.essential
 def test_the_damaged_key_of_one_server_does_not_hide_that_of_another(sealed: Sealed, tmp_path: Path) -> None:
     keystore_file(sealed, tmp_path / "server-1", KEK=base64.b64encode(bytes(32)).decode())
     keystore_file(sealed, tmp_path / "server-2")

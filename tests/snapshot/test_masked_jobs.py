@@ -16,6 +16,8 @@ from snapkit.snapshot.masked_jobs import REFUSED_FIELD
 from tests.cli import output_of
 from tests.support import agents, samples
 
+pytestmark = pytest.mark.runs("always")
+
 
 def job(name: str, **task: Any) -> dict[str, Any]:
     main = {"Name": "main", "Driver": "raw_exec", "Config": {"command": "true"}, **task}
@@ -54,7 +56,6 @@ def outputs(file: Path, name: str, reveal: bool) -> dict[str, Any]:
 CASES = [("secret", False, True), ("secret", True, False), ("plain", False, False)]
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(("name", "reveal", "is_refused"), CASES)
 def test_only_a_job_with_masks_has_the_refused_field(name: str, reveal: bool, is_refused: bool, file: Path) -> None:
     assert REFUSED_FIELD not in fields("Job")

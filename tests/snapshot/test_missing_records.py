@@ -10,6 +10,8 @@ import snapkit
 from snapkit.errors import NotInSnapshotError
 from tests.conftest import path_of
 
+pytestmark = pytest.mark.runs("always")
+
 
 def error_for(*key):
     """Return the error after the snapshot is closed, as a caller outside the `with` block gets it."""

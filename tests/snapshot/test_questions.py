@@ -223,7 +223,6 @@ def test_how_many_allocations_are_desired_and_running(snap):
     assert set(snap.job_counts.query("Queued > 0").JobID) == blocked
 
 
-@pytest.mark.slow
 def test_what_is_the_memory_trend():
     files = sorted((DATA / "v2.0.5").glob("*.snap"))
     query = "SELECT File, sum(MemoryMB) AS MB FROM alloc_resources WHERE HoldsResources GROUP BY ALL"
@@ -236,7 +235,6 @@ def test_what_is_the_memory_trend():
         assert answer.set_index("File").MB[str(file)] == expected
 
 
-@pytest.mark.slow
 def test_when_did_a_count_change():
     changes = snapkit.Catalog(DATA / "v2.0.5").history("jobs", "shop/web").changes
     answer = changes[changes.Path == 'TaskGroups["front"].Count']

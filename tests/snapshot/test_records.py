@@ -7,6 +7,8 @@ import pytest
 import snapkit
 from tests.conftest import path_of
 
+pytestmark = pytest.mark.runs("always")
+
 KEY = ("shop", "web")
 CHANGES = {
     "pop": lambda records: records.pop(KEY),

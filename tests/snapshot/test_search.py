@@ -99,7 +99,7 @@ def test_the_miner_is_found_only_on_wednesday(opened: Open) -> None:
         assert len(opened(f"v2.0.5/{day}").search("stratum")) == 0
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_items_of_variables_are_found(opened: Open) -> None:
     snap = opened(MONDAY)
     ((key, items),) = list(snap.unlock()["Items"].items())[:1]
@@ -159,8 +159,7 @@ def test_templates_and_job_sources_are_searched(opened: Open) -> None:
 # -- comparison with every value
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("archive", ["v2.0.5/friday", "v0.12.12/tuesday", "every-table/every-table"])
 def test_each_text_is_found_at_its_path(archive: str, opened: Open) -> None:
     snap = opened(archive)
@@ -199,8 +198,7 @@ PATTERNS = [
 ]
 
 
-@pytest.mark.repeats(after=5)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=5)
 @pytest.mark.parametrize("wanted", PATTERNS, ids=repr)
 def test_a_search_finds_the_same_as_a_comparison_with_every_value(wanted: Any, opened: Open) -> None:
     for archive in ("v2.0.5/wednesday", "v1.4.14/tuesday"):
@@ -254,7 +252,6 @@ VALUES = st.lists(
 )
 
 
-@pytest.mark.slow
 @settings(max_examples=150)
 @given(REGEXES, VALUES, st.booleans(), st.sampled_from([0, re.DOTALL, re.ASCII, re.MULTILINE]))
 @example("(?i:K)b(?-i:a)", [b"kba"], False, 0)
@@ -270,7 +267,6 @@ def test_a_regular_expression_matches_each_value_separately(
     compare(source, values, ignore_case, flags)
 
 
-@pytest.mark.slow
 @settings(max_examples=80)
 @given(REGEXES.filter(str.isascii), VALUES, st.booleans(), st.sampled_from([0, re.DOTALL, re.MULTILINE]))
 @example(r"[\x80-\xff]", [b"\xc3"], False, 0)
@@ -297,7 +293,6 @@ def compare(source: Any, values: list[bytes], ignore_case: bool, flags: int) -> 
         assert got == places(snap, matcher(pattern))
 
 
-@pytest.mark.slow
 @settings(max_examples=60)
 @given(RECORDS, st.sampled_from([b"I", b"ID", b"a", b"Meta", b"\xff", b"xxxx", b"Odd", b"\x00", "é".encode()]))
 @example([(4, {b"Job": {b"\xffID": [[b"ID"], {7: b"ID"}], b"ID": {b"ID": b"ID"}}})], b"ID")
@@ -456,7 +451,6 @@ def test_text_that_resembles_a_payload_is_not_decompressed(open_: Open) -> None:
     assert [path for *_, path in found(snap, "xyz xyz xyz")] == ["Payload"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("batch", [1, 3, 50])
 def test_a_state_is_searched_completely_in_batches(batch: int, open_: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(search_scan, "BATCH", batch)
@@ -515,7 +509,7 @@ def test_a_matching_record_that_can_not_be_decoded_is_an_error(open_: Open) -> N
     assert found(snap, "other") == []
 
 
-@pytest.mark.essential(cases=4)
+@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_secrets_stay_masked_for_any_pattern(archive: str, opened: Open) -> None:
     snap = opened(archive)

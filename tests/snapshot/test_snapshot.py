@@ -23,6 +23,8 @@ from tests.conftest import ARCHIVES, DATA, RAFT_DIRECTORIES, path_of
 from tests.support import forge, samples
 from tests.support.tables import all_tables
 
+pytestmark = pytest.mark.runs("always")
+
 Open = Callable[..., snapkit.Snapshot]
 
 WEEK = [archive for archive in ARCHIVES if archive.startswith("v2.0.5")]
@@ -41,8 +43,7 @@ def no_such(ask: Callable[[], Any]) -> NotInSnapshotError:
 # -- sources
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("archive", ["v0.12.12/monday", FRIDAY])
 def test_every_kind_of_source_gives_the_same_tables(archive: str, open_: Open, tmp_path: Path) -> None:
     path = path_of(archive)
@@ -58,8 +59,7 @@ def test_every_kind_of_source_gives_the_same_tables(archive: str, open_: Open, t
     assert all(tables == first for tables in rest)
 
 
-@pytest.mark.repeats(after=2)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("folder", RAFT_DIRECTORIES)
 def test_a_raft_directory_equals_its_state_bin(folder: str, open_: Open) -> None:
     copy, bare = open_(DATA / folder), open_(DATA / folder / "state.bin")
@@ -89,7 +89,7 @@ def test_an_impossible_creation_time_is_shown_as_unknown(milliseconds: str, open
 # -- tables by name
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_table_is_available_as_attribute_and_as_item(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     for kind in TYPES:
@@ -165,8 +165,7 @@ def test_an_unknown_column_is_an_error_with_a_suggestion(open_: Open) -> None:
     assert list(snap.table("jobs", ["VaultToken"]).VaultToken.isna()), "older releases have it"
 
 
-@pytest.mark.repeats(after=3)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_all_columns_of_all_tables_can_be_read(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -221,7 +220,6 @@ def test_a_missing_object_is_an_error_with_suggestions(open_: Open) -> None:
         assert str(no_such(partial(snap.get, table, *key))) == message
 
 
-@pytest.mark.essential
 def test_get_returns_the_last_of_several_records_with_one_key(open_: Open) -> None:
     rows = [{"ID": "a", "Name": name} for name in ("first", "second", "last")]
     snap = open_(samples.archive({"nodes": [*rows, {"ID": "b", "Name": "other"}]}))
@@ -270,8 +268,7 @@ def test_an_object_that_can_not_be_decoded_is_named(open_: Open) -> None:
 # -- bytes and Arrow
 
 
-@pytest.mark.repeats(after=3)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_the_sizes_of_records_add_up_to_the_state(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -287,7 +284,7 @@ def test_the_sizes_of_records_add_up_to_the_state(archive: str, open_: Open) -> 
     assert snap.tables.Bytes.sum() == snap.meta.size
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_header_records_and_chunks_equal_state_bin(archive: str, open_: Open) -> None:
     state = forge.untar(path_of(archive).read_bytes())[1][1]
@@ -392,7 +389,7 @@ def test_an_empty_search_text_is_refused(nothing: str | bytes, open_: Open) -> N
         open_(forge.archive(forge.state())).search(nothing)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("archive", WEEK)
 def test_every_job_is_found_by_its_id(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
@@ -447,7 +444,7 @@ def test_warnings_are_shown(open_: Open) -> None:
 # -- closing
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_tables_remain_usable_after_close(open_: Open) -> None:
     with snapkit.open(path_of(FRIDAY)) as snap:
         jobs, tables = snap.jobs, snap.tables
@@ -496,7 +493,7 @@ def test_an_empty_table_has_no_record_sizes(open_: Open) -> None:
     assert list(sizes.index.names) == ["Namespace", "ID"]
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("archive", ["every-table/every-table", "v1.4.14/monday"])
 def test_at_returns_the_object_of_a_row(archive: str, opened: Callable[[str], snapkit.Snapshot]) -> None:
     snapshot = opened(archive)
@@ -515,7 +512,6 @@ def test_at_returns_the_object_of_a_row(archive: str, opened: Callable[[str], sn
                 snapshot.at(table, position)
 
 
-@pytest.mark.essential
 def test_the_limit_on_records_applies() -> None:
     with pytest.raises(LimitError):
         snapkit.open(forge.LITTLE, limits=snapkit.Limits(records=2))

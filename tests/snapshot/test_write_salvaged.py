@@ -27,6 +27,8 @@ from tests.conftest import ARCHIVES, RAFT_DIRECTORIES, path_of
 from tests.conftest import DATA as ROOT
 from tests.support import forge
 
+pytestmark = pytest.mark.runs("always")
+
 Open = Callable[..., snapkit.Snapshot]
 
 PATH = path_of("v1.4.14/tuesday")
@@ -39,7 +41,7 @@ def account_of(snap: snapkit.Snapshot) -> Salvage:
     return snap.salvage
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ARCHIVES)
 def test_an_intact_archive_opens_as_usual(name: str, opened: Open, open_: Open) -> None:
     whole, snap = opened(name), open_(path_of(name), salvage=True, key=b"k")
@@ -54,13 +56,12 @@ def test_an_intact_raft_directory_opens_as_usual(name: str, open_: Open) -> None
     assert open_(ROOT / name, salvage=True).salvage is None
 
 
-@pytest.mark.essential
 def test_a_damaged_archive_is_an_error_without_salvage() -> None:
     with pytest.raises(ArchiveError):
         snapkit.open(CUT)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("source", ["bytes", "path", "stream", "url"])
 def test_a_truncated_archive_gives_the_records_before_the_cut(
     source: str, open_: Open, opened: Open, tmp_path: Path
@@ -87,7 +88,6 @@ def test_its_representation_says_that_it_was_salvaged(open_: Open) -> None:
     assert "bytes lost; affected tables: " in snap._repr_html_()
 
 
-@pytest.mark.essential
 def test_a_change_at_an_unknown_place_gives_no_records_but_counts_them(open_: Open) -> None:
     meta, (name, state), sums = forge.members(
         forge.state(*(forge.record(2, {"Key": f"t{i}", "Value": i}) for i in range(9)))
@@ -102,7 +102,7 @@ def test_a_change_at_an_unknown_place_gives_no_records_but_counts_them(open_: Op
     assert "9 of the records MAY BE ALTERED" in repr(snap)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_random_damage_gives_unaltered_records_or_an_error() -> None:
     dice = random.Random(3)
     with snapkit.open(PATH) as whole:
@@ -126,7 +126,6 @@ def cut(open_: Open) -> snapkit.Snapshot:
     return open_(CUT, salvage=True)
 
 
-@pytest.mark.essential
 def test_an_exported_folder_has_a_note(cut: snapkit.Snapshot, tmp_path: Path) -> None:
     export(cut, tmp_path / "out", tables=["jobs", "nodes"])
     note = tmp_path / "out" / "SALVAGED.txt"
@@ -140,7 +139,7 @@ def test_an_exported_folder_has_a_note(cut: snapkit.Snapshot, tmp_path: Path) ->
     assert json.loads(metadata[b"snapkit.salvage"]) == lines
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_an_exported_database_has_a_table_about_the_salvage(cut: snapkit.Snapshot, tmp_path: Path) -> None:
     for form in ("sqlite", "duckdb"):
         export(cut, tmp_path / f"out.{form}")
@@ -155,7 +154,7 @@ def test_an_exported_database_has_a_table_about_the_salvage(cut: snapkit.Snapsho
         assert count == (len(cut.jobs),)
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("suffix", [".csv", ".jsonl", ".parquet"])
 def test_an_exported_file_must_have_salvaged_in_its_name(suffix: str, cut: snapkit.Snapshot, tmp_path: Path) -> None:
     with pytest.raises(SnapshotError, match=rf"Name it jobs\.salvaged\{suffix}"):
@@ -180,7 +179,7 @@ def test_an_intact_snapshot_gets_no_note(opened: Open, tmp_path: Path) -> None:
 # -- as a valid archive
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("share", [0.3, 0.6, 0.9, 1.0])
 def test_salvaged_records_are_written_as_a_valid_archive(share: float, open_: Open, tmp_path: Path) -> None:
     snap = open_(DATA[: int(len(DATA) * share)], salvage=True)
@@ -195,7 +194,6 @@ def test_salvaged_records_are_written_as_a_valid_archive(share: float, open_: Op
     write_salvaged(snap, tmp_path / "new.snap", overwrite=True)
 
 
-@pytest.mark.essential
 def test_a_lost_meta_json_is_replaced_by_a_plausible_one(open_: Open, tmp_path: Path) -> None:
     with snapkit.open(PATH) as whole:
         state = b"".join(whole.chunks())
@@ -209,14 +207,12 @@ def test_a_lost_meta_json_is_replaced_by_a_plausible_one(open_: Open, tmp_path: 
     assert list(again.raw()) == list(snap.raw())
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("form", ["sqlite", "duckdb"])
 def test_a_database_with_one_table_tells_of_the_salvage_too(form: str, open_: Open, tmp_path: Path) -> None:
     export(open_(forge.LITTLE[:-1], salvage=True), tmp_path / f"out.{form}", tables=["indexes"])
     assert b"_snapkit_salvage" in (tmp_path / f"out.{form}").read_bytes()
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "source",
     [CUT, forge.gzipped(forge.tar([("meta.json", b"{"), *forge.members(forge.LITTLE)[1:]]))],
@@ -230,14 +226,12 @@ def test_the_archive_is_marked_as_a_copy_that_lacks_records(source: bytes, open_
         assert (kind_of_copy(meta), lacks_records(meta)) == ("salvaged copy", True)
 
 
-@pytest.mark.essential
 def test_a_redacted_copy_stays_marked_as_redacted(open_: Open, tmp_path: Path) -> None:
     redacted = forge.archive(forge.LITTLE, forge.meta_json(len(forge.LITTLE), SnapkitCopy="redacted"))
     write_salvaged(open_(redacted), tmp_path / "new.snap")
     assert is_redacted(open_(tmp_path / "new.snap").archive.meta)
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("write", [write_salvaged, write_raft_snapshot])
 def test_an_archive_that_others_can_read_gets_a_warning(
     write: Callable[..., object], open_: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -247,14 +241,12 @@ def test_an_archive_that_others_can_read_gets_a_warning(
         write(open_(forge.archive(forge.LITTLE)), tmp_path / "new.snap")
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize("source", [forge.LITTLE[:-1], forge.archive(forge.LITTLE)], ids=["state", "intact archive"])
 def test_each_copy_of_a_file_is_marked(source: bytes, open_: Open, tmp_path: Path) -> None:
     write_salvaged(open_(source, salvage=True), tmp_path / "new.snap")
     assert kind_of_copy(open_(tmp_path / "new.snap").archive.meta) == "salvaged copy"
 
 
-@pytest.mark.essential
 @pytest.mark.parametrize(
     "meta", [{"SnapkitCopy": "salvaged"}, {"SnapkitCopy": "redacted", "SnapkitLacksRecords": True}]
 )
@@ -262,7 +254,6 @@ def test_an_older_salvage_and_a_redacted_one_lack_records(meta: dict[str, Any]) 
     assert lacks_records(meta)
 
 
-@pytest.mark.essential
 def test_a_complete_state_with_suspect_records_proves_nothing(open_: Open, tmp_path: Path) -> None:
     meta, (name, state), sums = forge.members(forge.LITTLE)
     altered = forge.gzipped(forge.tar([meta, (name, state.replace(b"client1", b"client2")), sums]))
@@ -270,7 +261,6 @@ def test_a_complete_state_with_suspect_records_proves_nothing(open_: Open, tmp_p
     assert lacks_records(open_(tmp_path / "new.snap").archive.meta)
 
 
-@pytest.mark.essential
 def test_an_intact_source_stays_masked_and_in_memory(open_: Open, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit.archive.io.spool.IN_MEMORY", 0)
     monkeypatch.delattr("tempfile.TemporaryFile")

@@ -8,7 +8,7 @@ import pytest
 from snapkit.restore.restore import Plan
 from tests.cli import run
 
-from .stored_files import FRIDAY, MONDAY, SCHEDULE, has, restore, slow, unpack, written_by
+from .stored_files import FRIDAY, MONDAY, SCHEDULE, has, in_ci, restore, unpack, written_by
 
 pytestmark = pytest.mark.usefixtures("stored")
 
@@ -65,7 +65,6 @@ def test_a_plan_for_new_servers_has_its_possible_disks_and_agent_restarts():
     assert "night.snap" in str(plan)
 
 
-@pytest.mark.slow
 @written_by("0.9.0")
 def test_a_plan_for_new_servers_has_its_absent_clients_and_relocations():
     plan = Plan.load("plan-new-servers.json")
@@ -82,7 +81,7 @@ def test_a_plan_can_be_applied(serve):
     assert (ran.status, served.uploads) == (0, 1), ran
 
 
-@written_by("0.8.0", slow("0.9.0"))
+@written_by("0.8.0", in_ci("0.9.0"))
 def test_a_plan_that_loses_data_can_be_applied(serve):
     served = serve("planned.snap", json.loads(Path("plan.json").read_bytes()))
     options = ("--accept", "preflight.data-lost", "--journal", "applied.jsonl", *served.options)
@@ -94,8 +93,8 @@ def test_a_plan_that_loses_data_can_be_applied(serve):
     ("release", "plan", "state"),
     [
         ("0.7.0", "plan.json", "new-servers.snap"),
-        slow("0.10.0", "plan-new-servers.json", "new-server.snap"),
-        slow("0.11.0", "plan-new-servers.json", "new-server.snap"),
+        in_ci("0.10.0", "plan-new-servers.json", "new-server.snap"),
+        in_ci("0.11.0", "plan-new-servers.json", "new-server.snap"),
     ],
 )
 def test_a_plan_for_new_servers_can_be_applied(serve, release, plan, state):
@@ -112,7 +111,6 @@ def test_a_plan_for_new_servers_can_be_applied(serve, release, plan, state):
         assert "Restored" in ran.out, ran
 
 
-@pytest.mark.slow
 @written_by("0.13.0")
 def test_a_plan_with_a_dispatched_schedule_can_be_applied(serve):
     served = serve("live.snap", json.loads(Path("plan.json").read_bytes()))
@@ -121,7 +119,6 @@ def test_a_plan_with_a_dispatched_schedule_can_be_applied(serve):
     assert SCHEDULE in served.jobs()
 
 
-@pytest.mark.slow
 @written_by("0.14.0")
 def test_a_plan_that_warns_about_node_identities_can_be_applied(serve):
     plan = Path("restores/planned/plan.json")
@@ -131,7 +128,6 @@ def test_a_plan_that_warns_about_node_identities_can_be_applied(serve):
     assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 1), ran
 
 
-@pytest.mark.slow
 @written_by("0.15.0")
 def test_a_plan_with_a_rebuilt_client_can_be_applied(serve):
     file = Path("restores/new-planned/plan.json")
@@ -142,7 +138,6 @@ def test_a_plan_with_a_rebuilt_client_can_be_applied(serve):
     assert (json.loads(ran.out)["Status"], served.uploads) == ("restored", 1), ran
 
 
-@pytest.mark.slow
 @written_by("0.16.0")
 def test_a_plan_without_the_ciphertext_of_a_variable_can_be_applied(serve):
     unpack("stored.tar.xz")

@@ -59,7 +59,7 @@ def new_store(days):
     return rows_in(Path("new/fleet"))
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("version", [3, 2])
 def test_the_file_loses_its_secrets_and_keeps_the_rows_of_a_pruned_backup(version):
     with duckdb.connect(STORE / FILE) as connection:
@@ -97,7 +97,7 @@ def test_a_writer_migrates_first_and_deletes_what_earlier_writers_left():
     assert not has_secret(STORE)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_interrupted_migration_changes_nothing(monkeypatch):
     before, add = (STORE / FILE).read_bytes(), store_migration._add_masked
 
@@ -113,7 +113,7 @@ def test_an_interrupted_migration_changes_nothing(monkeypatch):
     assert sorted(path.name for path in STORE.iterdir()) == [FILE, "key", "lock"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_store_that_cannot_be_written_is_read_through_a_masked_copy():
     store, before = Store(STORE), (STORE / FILE).read_bytes()
     with store._hold_lock(0), store.reader() as connection:
@@ -124,7 +124,7 @@ def test_a_store_that_cannot_be_written_is_read_through_a_masked_copy():
     assert (STORE / FILE).read_bytes() == before
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_check_fails_for_a_copy_that_has_these_secrets():
     assert run("redact", "--check", "shared.snap").status == 1
     paths = {re.sub(r"\[\d\]", "", path) for path in leaks("shared.snap")["Path"]}

@@ -197,7 +197,6 @@ def test_a_store_knows_what_it_reported_and_keeps_its_content(query, expected):
         assert connection.sql(query).fetchall() == [(expected,)]
 
 
-@pytest.mark.slow
 @written_by("0.9.0")
 def test_a_store_with_cached_jobs_at_risk_reports_them():
     unpack("fleet.tar.xz")
@@ -207,7 +206,6 @@ def test_a_store_with_cached_jobs_at_risk_reports_them():
     assert list(result["would_not_start_again"].values()) == [["default/racked"]]
 
 
-@pytest.mark.slow
 @written_by("0.10.0")
 def test_a_store_remembers_when_a_frozen_state_was_first_saved():
     unpack("frozen.tar.xz")

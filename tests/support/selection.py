@@ -1,98 +1,84 @@
-"""A pytest plugin that decides which tests `make test` runs, and which only a release needs.
+"""A pytest plugin that selects tests by the marker `runs`, and orders them.
 
-It adds the marker `core` to the notebooks, to the tests in `CORE`, and to all that are marked `essential`, unless they
-are marked `slow` or need Nomad or a browser. Without a path, `-k` or `-m`, pytest runs these.
+`runs("always")` is for `make test`, and `runs("release")` for `.ci/run --all`. A test without the marker has `"ci"`.
+Without a path, `-k` or `-m`, pytest runs the notebooks and the tests that always run.
 """
 
 import math
+from argparse import ArgumentTypeError
 from collections import Counter
 from functools import cache
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
-#: The notebooks, and the tests of fetch, verify, unpack, open, compare and restore.
-CORE = [
-    ROOT / path
-    for path in (
-        "notebooks",
-        "tests/archive",
-        "tests/checks",
-        "tests/client",
-        "tests/diff",
-        "tests/golden",
-        "tests/snapshot",
-        "tests/cli/test_diff.py",
-        "tests/cli/test_restore.py",
-        "tests/cli/test_verify.py",
-        "tests/restore/planning/test_same_cluster.py",
-        "tests/restore/test_checks.py",
-        "tests/restore/test_journal.py",
-        "tests/restore/test_procedure.py",
-        "tests/restore/test_prompts.py",
-        "tests/restore/test_restore.py",
-        "tests/runbooks/test_contract.py",
-    )
-]
-#: The files in `CORE` that test queries, advice and rare kinds of changes. Only their essential tests count.
-DETAILS = [
-    ROOT / "tests" / folder / f"test_{name}.py"
-    for folder, names in {
-        "checks": ("downgrades", "job_settings", "rejected_jobs"),
-        "client": ("operator_snapshot",),
-        "diff": ("empty_values", "real_edits", "repeats", "schedules", "zero_values"),
-        "snapshot": (
-            *("actors", "computed_fields", "condition_notes", "conditions", "driver_settings", "edit", "flat_tables"),
-            *("questions", "search"),
-        ),
-    }.items()
-    for name in names
-]
+TESTS = Path(__file__).resolve().parents[1]
+#: From the most frequent run to the rarest.
+RUNS = ("always", "ci", "release")
+
+
+def pytest_addoption(parser):
+    parser.addoption("--runs", type=_runs, help=f"select by the marker runs: one or more of {','.join(RUNS)}")
+
+
+def _runs(text):
+    names = set(text.split(","))
+    if not names.issubset(RUNS):
+        raise ArgumentTypeError(f"use one or more of {','.join(RUNS)}")
+    return names
 
 
 def pytest_configure(config):
     has_path = config.args_source is config.ArgsSource.ARGS
-    if not (has_path or config.option.markexpr or config.option.keyword):
-        config.option.markexpr = "core"
+    if not config.option.runs:
+        config.option.runs = set(RUNS) if has_path or config.option.markexpr or config.option.keyword else {"always"}
 
 
 def pytest_ignore_collect(collection_path, config):
-    """Don't import the modules that have no test of the core. That would take longer than the tests."""
-    if config.option.markexpr != "core" or _is_in_core(collection_path) or collection_path in _leading_to_core():
-        return None
-    return True
+    """Don't import the modules in which no test is selected. That would take longer than the tests."""
+    if config.option.runs == {"always"} and collection_path.resolve().is_relative_to(TESTS):
+        return collection_path.resolve() not in _paths_that_always_run() or None
+    return None
 
 
 @cache
-def _is_in_core(path):
-    return any(map(path.is_relative_to, CORE)) and path not in DETAILS
+def _paths_that_always_run():
+    """Return the modules that have such a test, and the directories above them."""
+    modules = [path for path in TESTS.rglob("test_*.py") if b'runs("always"' in path.read_bytes()]
+    return {each for path in modules for each in (path, *path.parents)}
 
 
-@cache
-def _leading_to_core():
-    """Return the other modules with essential tests, and the directories above these and above `CORE`."""
-    modules = [path for path in ROOT.glob("tests/**/test_*.py") if b"mark.essential" in path.read_bytes()]
-    return {each for path in (*CORE, *modules) for each in (path, *path.parents)}
+def when(item, case):
+    """Return the run of a test. `case` counts the cases of its function, from 1."""
+    if item.path.suffix == ".ipynb":
+        return "always"
+    # The marker of a single case follows that of its function.
+    markers = [marker for marker in reversed(item.own_markers) if marker.name == "runs"]
+    marker = markers[0] if markers else item.get_closest_marker("runs", pytest.mark.runs("ci").mark)
+    if len(marker.args) != 1 or marker.args[0] not in RUNS or marker.kwargs.keys() - {"cases"}:
+        raise pytest.UsageError(f"{item.nodeid}: the marker runs takes one of {RUNS}, and optionally cases=NUMBER")
+    is_further_case = case > marker.kwargs.get("cases", math.inf)
+    if marker.args[0] == "always" and item.get_closest_marker("nomad"):
+        return "ci"
+    return RUNS[min(RUNS.index(marker.args[0]) + is_further_case, len(RUNS) - 1)]
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items):
-    numbers = Counter()
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config, items):
+    cases = Counter()
+    selected, others = [], []
     for item in items:
         function = item.nodeid.partition("[")[0]
-        numbers[function] += 1
-        essential = item.get_closest_marker("essential")
-        if essential and numbers[function] > essential.kwargs.get("cases", math.inf):
-            item.add_marker(pytest.mark.slow)
-        repeats = item.get_closest_marker("repeats")
-        if repeats and numbers[function] > repeats.kwargs["after"]:
-            item.add_marker(pytest.mark.exhaustive)
-        is_left_out = any(map(item.get_closest_marker, ("slow", "exhaustive", "nomad", "browser")))
-        if (essential or _is_in_core(item.path)) and not is_left_out:
-            item.add_marker(pytest.mark.core)
+        cases[function] += 1
+        (selected if when(item, cases[function]) in config.option.runs else others).append(item)
+    config.hook.pytest_deselected(items=others)
+    items[:] = selected
+    yield  # pytest applies `-k` and `-m`
+    # Notebooks and large files start first, so that no worker is left alone with one at the end.
+    sizes = Counter(item.path for item in items)
+    items.sort(key=lambda item: (item.path.suffix != ".ipynb", -sizes[item.path], item.path))
 
 
 def pytest_terminal_summary(terminalreporter, config):
-    if config.option.markexpr == "core":
-        terminalreporter.write_line("These were the notebooks and the tests of the core. 'make test-all' runs all.")
+    if config.option.runs == {"always"}:
+        terminalreporter.write_line("These were the tests that always run. 'make test-all' runs all.")

@@ -47,8 +47,7 @@ def spellings(text):
     return found | {text.removesuffix(".snap"), " and ".join(text.rsplit(", ", 1))}
 
 
-@pytest.mark.repeats(after=1)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("number", PLANS)
 def test_each_answer_is_accepted_in_each_spelling_and_no_other_one(number):
     exercise = training.exercise(PLANS[number].key)
@@ -122,8 +121,7 @@ def code_in_hints(question):
     return [code for hint in question.hints for code in snippets(hint) if not code.startswith("snapkit ")]
 
 
-@pytest.mark.repeats(after=2)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("number", range(1, 6))
 def test_the_snippets_run_with_only_the_variables_of_the_notebook(number):
     plan = PLANS[number]
@@ -135,7 +133,6 @@ def test_the_snippets_run_with_only_the_variables_of_the_notebook(number):
     assert paste_all([call for call in calls if call != "snapkit.open()"], variables) == []
 
 
-@pytest.mark.slow
 def test_the_hints_solve_the_drill_with_advice_for_python():
     variables = first_cells(PLANS[6])
     assert paste_all(["client.snapshot()"], variables), "the first download is truncated"

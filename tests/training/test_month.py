@@ -13,8 +13,6 @@ from snapkit.training import write_month
 from tests.conftest import path_of
 from tests.tools.nightly_samples import records_of, times_in
 
-pytestmark = pytest.mark.slow
-
 #: The actions before each night's backup. All other nights have none.
 ACTIONS = {10: 10, 17: 3, 20: 4, 21: 4, 22: 1}
 

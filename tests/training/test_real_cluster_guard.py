@@ -61,7 +61,7 @@ def test_the_error_without_a_cluster_does_not_ask_for_a_real_address(monkeypatch
     assert "NOMAD_ADDR" not in caught.value.advice
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("key", ["one-job-back", "the-drill"])
 def test_a_cell_follows_the_cluster_of_its_exercise(in_cell, key):
     exercise = training.exercise(key)

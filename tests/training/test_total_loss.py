@@ -10,7 +10,7 @@ from tests.support.agents import RELEASES, installed
 from tests.training.player import PATIENCE, Player, processes_of
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.nomad
 @pytest.mark.parametrize(("release", "servers"), [(RELEASES[0], 3), ("1.7.7", 1)])
 def test_total_loss(release, servers, tmp_path):
@@ -49,7 +49,7 @@ def test_total_loss(release, servers, tmp_path):
     assert (processes_of(folder), folder.exists()) == ([], False)
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 @pytest.mark.nomad
 def test_total_loss_from_the_screens(tmp_path):
     with PracticeCluster(installed(RELEASES[0]), servers=1) as cluster:

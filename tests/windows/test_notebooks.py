@@ -32,14 +32,14 @@ def lab_folder(tmp_path_factory):
     return folder
 
 
-@pytest.mark.repeats(after=5)
+@pytest.mark.runs("ci", cases=5)
 @pytest.mark.parametrize("path", IN_PROCESS, ids=lambda path: path.stem)
 def test_a_notebook_runs_to_its_end(shell, lab_folder, monkeypatch, path):  # noqa: F811
     monkeypatch.chdir(lab_folder / path.parent.relative_to(ROOT))
     assert run(shell, path.relative_to(NOTEBOOKS).with_suffix(""), {})
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("number", PLANS)
 def test_the_solution_of_an_exercise_passes(folder, monkeypatch, number):
     training.prepare_training(folder / "course")

@@ -23,7 +23,7 @@ FRIDAY = r"backups\friday.snap"
 SNAPKIT = [sys.executable, "-m", "snapkit"]
 
 
-@pytest.mark.repeats(after=2)
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
 def test_the_commands_print_their_golden_files(story):
     expected = story.golden_file.read_text(encoding="utf-8").splitlines()

@@ -279,21 +279,21 @@ def outcome(code, column, reveal):
         return f"{type(error).__name__}: {error}"
 
 
-@pytest.mark.parametrize("column", [pytest.param("a path", marks=pytest.mark.essential), *list(COLUMNS)[1:]])
+@pytest.mark.parametrize("column", [pytest.param("a path", marks=pytest.mark.runs("always")), *list(COLUMNS)[1:]])
 def test_a_masked_column_gives_the_answers_of_its_real_values(column):
     truths = {code: contents(eval(code, dict(names(column, True)))) for code in lines(ANSWERED)}
     answers = {code: outcome(code, column, False) for code in truths}
     assert {code: (answer, truths[code]) for code, answer in answers.items() if answer != truths[code]} == {}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("column", ["a path", "a masked part"])
 def test_what_would_show_a_real_value_is_refused(column):
     answers = {code: outcome(code, column, False) for code in lines(REFUSED)}
     assert {code: answer for code, answer in answers.items() if "reveal=True" not in str(answer)} == {}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_whole_mask_is_not_read_as_text():
     racks = COLUMNS["a path"](False).dropna()
     assert (pd.Series(list(racks)) == "west-3").sum() == 3
@@ -305,7 +305,7 @@ def test_a_whole_mask_is_not_read_as_text():
         pd.to_numeric(racks, errors="coerce")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     "code",
     [
@@ -320,7 +320,7 @@ def test_an_error_of_python_or_arrow_names_the_way_on(code):
     assert isinstance(outcome(code, "a path", True), list)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_pattern_that_pandas_would_apply_to_the_masks_is_refused():
     jobs = snapshot().table("jobs", ["Version", "Meta.rack"]).reset_index()
     for ask in (
@@ -357,7 +357,7 @@ def test_a_mask_can_be_typed_too():
     assert all(cell.startswith("masked:") and "masked:" in cell for cell in racks)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_masks_that_are_text_are_found_but_not_joined():
     racks = COLUMNS["a path"](False).dropna().reset_index(drop=True).to_frame("c")
     exported = snapkit.plain(racks)
@@ -398,7 +398,7 @@ ABOUT_ITEMS = """
 """
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("table", "column", "item"), LISTS)
 def test_a_question_about_items_needs_explode(table, column, item):
     f = snapshot().table(table, [column]).reset_index(drop=True).rename(columns={column: "c"})
@@ -418,7 +418,7 @@ def test_a_question_about_items_needs_explode(table, column, item):
     assert f.replace("", None).c.equals(f.c)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     "ask", [lambda key: key == "job1", lambda key: key.isin(["job1"]), lambda key: key.str.contains("job1", na=False)]
 )
@@ -458,7 +458,7 @@ def test_a_whole_object_stays_json():
 # -- integers
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_integers_do_not_wrap_around(opened):
     snap = opened("every-table/every-table")
     for table in snap.tables.index:
@@ -515,7 +515,7 @@ def test_duckdb_groups_by_masks_and_refuses_to_compare_them_with_text():
                 database.sql(f'SELECT count(*) FROM t WHERE "Env.RACK" {test}').fetchall()
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("text", ["=1+1", "#N/A", "#DIV/0!", "#NAME?"])
 def test_no_sheet_has_a_formula_or_an_error_cell(text):
     openpyxl = pytest.importorskip("openpyxl")

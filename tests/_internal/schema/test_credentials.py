@@ -86,7 +86,7 @@ def test_ordinary_text_stays(text):
     assert secrets_by_form(text) == ()
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "password",
     [

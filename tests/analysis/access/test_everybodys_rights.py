@@ -110,7 +110,7 @@ def test_without_a_kind_an_empty_result_names_the_other_calls(open_: Open) -> No
     assert "rights(" not in repr(of_roles)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("subject", [("*", "direct"), ("token", ""), ("tokens",)])
 def test_a_wrong_subject_does_not_mean_everybody(snap: snapkit.Snapshot, subject: tuple[str, ...]) -> None:
     with pytest.raises(SnapshotError):

@@ -133,7 +133,6 @@ def described(grants, scope, name, path=""):
     return {capability for grant in applying for capability in grant.capabilities}
 
 
-@pytest.mark.slow
 @given(RULES, RULES, RULES)
 def test_each_direction_agrees_with_rights_changes(common, removed, added):
     before, after = common + removed, common + added

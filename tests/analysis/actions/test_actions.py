@@ -122,7 +122,7 @@ def test_snapshots_of_two_clusters_are_refused() -> None:
         snapkit.actions(WEEK[0], path_of("v1.8.4/monday"))
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("server", SERVERS)
 def test_the_raft_log_confirms_times_and_authors(server: str) -> None:
     """Everything that snapshots alone say must agree with the log."""

@@ -48,7 +48,7 @@ def test_a_restart_is_listed_once_and_sigcont_never():
     assert "was restarted." in output_of("timeline", *series.files, "--job", "site")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("signal", "verbs"), [("SIGHUP", ["signalled"]), ("SIGCONT", [])])
 def test_the_signal_of_a_restore_is_no_action_of_a_user(signal, verbs):
     event = {"Type": "Signaling", "DisplayMessage": "Task being sent a signal", "Details": {"signal": signal}}

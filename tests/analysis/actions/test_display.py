@@ -106,7 +106,7 @@ def test_no_change_is_dropped_and_values_need_reveal():
     assert (masked.has_masked_values, revealed.has_masked_values) == (True, False)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_only_reveal_tells_that_a_new_value_resembles_the_old_one():
     snapshots = [snapkit.open(path) for path in sorted((DATA / "who-did-it").glob("*.snap"))]
     [action] = [each for each in find_actions(Series(snapshots), between=True) if each.key == ("shop", "payments/psp")]

@@ -168,7 +168,7 @@ def test_a_later_request_or_snapshot_decides_the_deletion_of_a_namespace():
     assert outcomes([SHOP, CART], deletion, write_namespace("shop"), deletion, later=[]) == "uaa"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_service_can_be_deleted_once_and_only_in_its_namespace():
     def delete(namespace="shop", sender=BY_CI):
         return "ServiceRegistrationDeleteByID", {"ID": "s", "Namespace": namespace} | sender
@@ -207,7 +207,7 @@ PURGE = "JobDeregister", {"Namespace": "default", "JobID": "base", "Purge": True
 REGISTRATION = "JobRegister", {"Job": {"Namespace": "default", "ID": "base"}} | BY_CI
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("earlier", "write"),
     [

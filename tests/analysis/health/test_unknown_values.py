@@ -7,7 +7,7 @@ from tests.support.rewritten import rewritten, setting
 from tests.support.series_2_1 import of_2_1
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("job", "table", "where", "field"),
     [

@@ -22,7 +22,7 @@ from snapkit.errors import SnapshotError
 from tests._internal.raftlog.disks import damaged_disk, unpacked
 from tests.cli import output_of, run
 
-pytestmark = [pytest.mark.essential, pytest.mark.filterwarnings("ignore:This Raft log is from other servers")]
+pytestmark = [pytest.mark.runs("always"), pytest.mark.filterwarnings("ignore:This Raft log is from other servers")]
 SKEWS = [0, -100, -86_400, 3_600]  # seconds. With -100, the times of both servers overlap
 
 
@@ -83,7 +83,7 @@ def as_format_1(path: Path, without: range = range(0)) -> None:
     copy_of_newest(path).write_bytes(lines[-1])
 
 
-@pytest.mark.essential(cases=4)
+@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize("is_format_1", [False, True])
 @pytest.mark.parametrize("skew", SKEWS)
 @pytest.mark.parametrize("covered", [92, 197, 227])  # so the new index is higher, equal and lower

@@ -67,7 +67,7 @@ def _bytes(value: str) -> bytes:
         return b""
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 def test_every_entry_equals_nomad_s_output(server: str) -> None:
     with snapkit.open_log(data_directory(server)) as log:
         assert [log.first, log.last] == [min(printed(server)), max(printed(server))]
@@ -79,7 +79,7 @@ def test_every_entry_equals_nomad_s_output(server: str) -> None:
             assert list(differences(ours, theirs)) == []
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 def test_every_write_names_its_token(server: str) -> None:
     known = tokens(server)
     signed = {
@@ -155,7 +155,7 @@ def test_an_older_state_beside_the_log_provides_the_name_of_a_deleted_token(tmp_
         assert log.writes["Token"].tolist() == ["mallory"]
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("server", ["v2.0.5", "v2.0.5-wal"])
 def test_a_snapshot_of_another_cluster_is_an_error(server: str) -> None:
     other = snapshot_path("v1.8.4", "friday")
@@ -179,7 +179,7 @@ def test_what_snapshots_show_is_kept_if_the_log_lacks_its_entry() -> None:
     assert done[done["Index"] == 157]["Key"].tolist() == [("anonymous",)]
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 def test_the_log_has_no_complete_allocation(server: str) -> None:
     """Clients send only the state of their allocations, and servers plan them without their job."""
     with snapkit.open_log(data_directory(server)) as log:

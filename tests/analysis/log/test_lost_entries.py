@@ -17,7 +17,7 @@ from tests._internal.raftlog.servers import data_directory
 from tests.cli import run
 from tests.conftest import DATA
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 BACKUPS = [DATA / "who-did-it/monday.snap", DATA / "who-did-it/friday.snap"]
 LOST = "Entries 33 to 36 are lost."
 

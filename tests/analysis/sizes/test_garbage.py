@@ -443,7 +443,7 @@ def job_file(name: str, kind: str, script: str, more: str = "") -> str:
     }}"""
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.nomad
 @pytest.mark.parametrize("release", ["1.11.3", "1.7.7"])  # without and with a time table
 def test_a_real_server_removes_what_was_listed(release: str, tmp_path: Path) -> None:

@@ -50,7 +50,7 @@ def own(frame: pd.DataFrame) -> int:
 # -- totals
 
 
-@pytest.mark.repeats(after=3)
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_every_grouping_adds_up_to_nomad_s_total(archive: str, opened: Open) -> None:
     snap = opened(archive)
@@ -294,7 +294,7 @@ def test_numbers_and_names_of_the_wrong_type_belong_to_no_group(open_: Open) -> 
 # -- growth
 
 
-@pytest.mark.repeats(after=3)
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize("by", GROUPINGS)
 def test_growth_is_the_difference_of_two_sizes(by: By, opened: Open) -> None:
     monday, friday = opened("v2.0.5/monday"), opened(FRIDAY)

@@ -1,7 +1,5 @@
 """The timeline reads a record again only if it may have changed."""
 
-import pytest
-
 import snapkit
 from snapkit.analysis.timeline import events, record_reader
 from tests.conftest import path_of
@@ -48,7 +46,6 @@ def test_the_mask_of_the_last_snapshot_counts():
     assert last_update(snapshot("pending"), last).mask is last.mask
 
 
-@pytest.mark.slow
 def test_the_events_equal_those_of_reading_every_record(monkeypatch):
     days = ("monday", "tuesday", "wednesday", "thursday", "friday")
     week = [snapkit.open(path_of(f"v2.0.5/{day}")) for day in days]

@@ -69,7 +69,6 @@ def scraped(files):
     return [{"series": key, "values": " ".join(values)} for key, values in series.items()]
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("promtool"), reason="promtool is not installed: Debian has it in prometheus")
 def test_the_rules_are_silent_on_healthy_nights_and_fire_after_a_missed_one(tmp_path):
     rule_files = [tmp_path / f"{page}.yml" for page in ("backup-scheduling", "fleet")]

@@ -54,7 +54,6 @@ def mails(table, root):
     return sent
 
 
-@pytest.mark.slow
 def test_the_crontab_for_a_directory(token, tmp_path):
     table = crontab("nightly-backups", "raft-log")
     table.variables["CHECK"] += " " + recipe("backup-scheduling", "--metrics").strip()
@@ -70,7 +69,6 @@ def test_the_crontab_for_a_directory(token, tmp_path):
     assert [name for name in re.findall(r"snapkit_fleet_\w+", rules) if f"\n{name}" not in metrics] == []
 
 
-@pytest.mark.slow
 def test_the_crontab_for_a_bucket(token, s3, tmp_path):
     credentials = re.sub(r"(\w+)=…", lambda name: f"{name[1]}={s3.variables[name[1]]}", recipe("storage", "export AWS"))
     credentials += f"export AWS_ENDPOINT_URL={s3.address} AWS_EC2_METADATA_DISABLED=true\n"

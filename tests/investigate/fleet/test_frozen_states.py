@@ -47,7 +47,6 @@ def test_a_frozen_state_is_too_old():
     assert backups_to_try(str(RECORDED / "frozen"), None)[0].state_time == CUT_OFF
 
 
-@pytest.mark.slow
 def test_every_choice_prefers_the_newer_state_to_the_later_file():
     folder, name = RECORDED / "two-writers/prod", "oak-1-20261109.snap"
     result = checked(folder, 9)
@@ -128,7 +127,7 @@ def test_saves_within_minutes_and_copies_of_a_file_are_not_frozen(tmp_path):
     assert (result.status, result.clusters[0].age) == (0, timedelta(hours=5, minutes=51))
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("keep", [{"last": 1}, {"daily": 2}])
 def test_pruning_never_makes_a_frozen_state_look_fresh(keep, tmp_path):
     for night, index in enumerate([10, 20, 30, 30, 30, 30, 30, 40, 50]):
@@ -141,7 +140,7 @@ def test_pruning_never_makes_a_frozen_state_look_fresh(keep, tmp_path):
             assert (tmp_path / "20261101.snap").exists(), "a repeat has displaced a real backup"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_repeats_of_a_frozen_state_fill_no_rule(tmp_path):
     for night, index in enumerate([10, 20, 30, 30, 30]):
         written(tmp_path, f"2026110{night}.snap", made(HERE, START + night * DAY, index))
@@ -149,7 +148,7 @@ def test_the_repeats_of_a_frozen_state_fill_no_rule(tmp_path):
     assert (tmp_path / "20261100.snap").exists()
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_first_and_the_last_save_of_a_past_freeze_stay(tmp_path):
     for night, index in enumerate([10, 30, 30, 30, 40]):
         written(tmp_path, f"2026110{night}.snap", made(HERE, START + night * DAY, index))
@@ -157,7 +156,7 @@ def test_the_first_and_the_last_save_of_a_past_freeze_stay(tmp_path):
     assert sorted(path.name for path in tmp_path.iterdir()) == ["20261101.snap", "20261103.snap", "20261104.snap"]
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("stuck_at", [20, 25], ids=["a saved index", "between two saves"])
 def test_pruning_keeps_the_real_backups_beside_frozen_ones(stuck_at, tmp_path):
     for night in range(6):
@@ -169,7 +168,6 @@ def test_pruning_keeps_the_real_backups_beside_frozen_ones(stuck_at, tmp_path):
     assert {"s1-20261104.snap", "s1-20261105.snap"} <= {path.name for path in tmp_path.iterdir()}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", ["latest.snap", "2026110{}.snap"])
 def test_a_store_remembers_the_age_of_a_state_whose_first_file_is_gone(name, tmp_path):
     statuses = []
@@ -182,7 +180,6 @@ def test_a_store_remembers_the_age_of_a_state_whose_first_file_is_gone(name, tmp
     assert (statuses, gauge(result)) == ([0, 1, 1], START.timestamp())
 
 
-@pytest.mark.slow
 def test_a_deleted_file_is_not_the_good_backup(tmp_path):
     older = written(tmp_path / "prod", "1.snap", made(HERE, START, 10))
     newer = written(tmp_path / "prod", "2.snap", made(HERE, START + timedelta(hours=1), 20))

@@ -132,7 +132,7 @@ def test_a_prefix_can_have_a_bracket_in_its_name(storage, bucket):
     assert (ran.status, "monday.snap" in ran.out) == (0, True), ran
 
 
-@pytest.mark.repeats(after=4)
+@pytest.mark.runs("ci", cases=4)
 @pytest.mark.parametrize("storage", ["s3"], indirect=True)
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_command_ignores_an_object_with_the_name_of_the_prefix(command, storage, bucket, cluster):

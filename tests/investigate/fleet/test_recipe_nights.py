@@ -64,7 +64,6 @@ def test_a_directory_through_a_switch_to_encryption_and_a_new_key(tmp_path, raw,
     assert_new_key_is_silent_and_stopped_job_is_not(machine)
 
 
-@pytest.mark.slow
 def test_a_bucket_through_a_new_key(s3, tmp_path, raw, monkeypatch):
     monkeypatch.setitem(pytest.importorskip("fsspec").config.conf, "s3", s3.options)
     machine = Machine("storage", tmp_path, raw, monkeypatch)

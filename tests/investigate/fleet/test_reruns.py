@@ -25,7 +25,7 @@ QUERIES = {
 }
 
 
-@pytest.mark.repeats(after=2)
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("query", QUERIES.values(), ids=QUERIES)
 def test_a_deleted_store_is_an_error(query):
     catalog = Catalog(MONDAY)

@@ -20,7 +20,7 @@ def catalog():
     return Catalog(LARGER, workers=1)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_nodes_of_1_11_are_newer_than_1_9(catalog):
     query = "SELECT Attributes->>'nomad.version' AS v, v < '1.9.0' AS Old, count(*) AS n FROM nodes GROUP BY ALL"
     assert catalog.sql(query).to_dict("records") == [{"v": "1.11.3", "Old": False, "n": 10}]
@@ -54,13 +54,13 @@ def test_sql_selects_the_nodes_that_a_condition_selects(catalog, sign):
         assert sorted(rows["ID"]) == sorted(node["ID"] for node in json.loads(shown)), (field, literal)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_numbers_other_text_and_null_compare_as_in_duckdb(catalog):
     rows = catalog.sql("SELECT 1.25 < '1.5', '1.25' < '1.5', 'latest' > '1.9.0', (NULL::VARCHAR < '1.9.0') IS NULL")
     assert list(rows.iloc[0]) == [True] * 4
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_column_without_an_alias_is_named_after_the_comparison(catalog):
     assert list(catalog.sql("SELECT v < '1.9.0' FROM (SELECT '1.10.0' AS v)")) == ["(v < '1.9.0')"]
 

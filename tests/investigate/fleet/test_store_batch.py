@@ -55,7 +55,7 @@ def test_a_batch_is_stored_at_each_limit(limit, expected, tmp_path, monkeypatch)
     assert sizes == expected
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.usefixtures("eager_flat_tables")
 @pytest.mark.parametrize("workers", [2, 1])
 def test_no_secret_reaches_the_store_or_leaves_a_worker(workers, tmp_path, monkeypatch):

@@ -32,8 +32,7 @@ SCRIPTS = {
 }
 
 
-@pytest.mark.repeats(after=3)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize(
     ("place", "script", "others"),
     [

@@ -13,7 +13,7 @@ from snapkit.investigate.fleet.store import StoreError
 from tests.cli import run
 from tests.investigate.fleet.series import START, THERE, made, written
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 DAY = timedelta(days=1)
 IDENTITY = pyrage.x25519.Identity.generate()
@@ -55,7 +55,7 @@ def test_a_backup_without_its_key_fails_the_checks(name):
     assert check_backups(Catalog("b", identity=str(IDENTITY)), now=START + DAY).ok
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "words", ["sql b FROM(snapshots)", "list b", "growth b", "history b jobs a", "when b jobs a Stop=true"]
 )
@@ -177,7 +177,7 @@ def test_a_cluster_without_a_backup_is_in_each_output():
     assert 'snapkit_fleet_backups{cluster="stage",verdict="ok"} 0.0' in Path("m.prom").read_text()
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("sources", ["b", "b/**/*.snap", ["b/prod", "b/eu"]], ids=str)
 def test_a_retired_cluster_may_leave_its_directory(sources):
     build("prod/a.snap")
@@ -195,7 +195,7 @@ def test_the_retired_clusters_of_a_newer_snapkit_are_refused():
     assert "A newer snapkit wrote this" in run("fleet", "check", "b", "--store", "store").err
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_bucket_has_empty_directories_too(s3):
     for name in ("stage/", "2026-10/", "test/a.snap.part", "logs/cron.log"):
         s3.put(name, b"")

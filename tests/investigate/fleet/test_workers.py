@@ -33,7 +33,6 @@ def test_an_item_that_kills_every_process_fails_alone() -> None:
     assert list(run(partial(die_at, wanted=1), range(4), failed, 2)) == [0, KILLED, 2, 3]
 
 
-@pytest.mark.slow
 def test_a_catalog_is_the_same_with_any_kind_of_worker(workers: Any, tmp_path: Path) -> None:
     hourly(tmp_path, 4)
     whole = path_of("v2.0.5/friday").read_bytes()
@@ -48,7 +47,6 @@ def test_a_catalog_is_the_same_with_any_kind_of_worker(workers: Any, tmp_path: P
         pd.testing.assert_frame_equal(one.sql(query), other.sql(query))
 
 
-@pytest.mark.slow
 def test_an_unreachable_dask_cluster_is_explained() -> None:
     with pytest.raises(SnapshotError, match="The Dask cluster does not respond"):
         list(run(square, [1], failed, closed_address("tcp")))

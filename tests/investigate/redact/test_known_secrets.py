@@ -74,7 +74,6 @@ def test_a_uuid_is_found_in_uppercase_and_without_hyphens():
     assert KnownSecrets([token]).find(data) == [(0, 0, 36), (0, 36, 68)]
 
 
-@pytest.mark.slow
 def test_200_000_secrets(capfd):
     rng = random.Random(1)
     known = KnownSecrets(str(uuid.UUID(bytes=rng.randbytes(16))).encode() for _ in range(200_000))

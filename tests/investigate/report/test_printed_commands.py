@@ -97,7 +97,6 @@ def saved(archives, folder):
     return files
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("rule", [rule for rule in EXAMPLES if rule != "garbage-collected"])  # That one needs a log.
 def test_the_command_of_each_rule_shows_the_object_of_its_example(rule, tmp_path):
     (_, *steps), _ = EXAMPLES[rule]

@@ -230,21 +230,19 @@ ORDINARY = {
 }
 
 
-@pytest.mark.repeats(after=3)
+@pytest.mark.runs("ci", cases=3)
 @pytest.mark.parametrize("name", FOUND)
 def test_triage_lists_the_intruder_s_actions_first(name: str) -> None:
     first = acts_in_findings(name, FIRST)
     assert [act for act in FOUND[name] if act not in first] == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_the_first_ten_findings_keep_their_acts(name: str) -> None:
     first = acts_in_findings(name, 10)
     assert {act for act in FOUND[name] if act not in first} <= set(AFTER_THE_FIRST_TEN.get(name, ()))
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_the_default_output_has_every_act(name: str) -> None:
     found = report(name)
@@ -259,8 +257,7 @@ def test_the_incidents_have_134_acts() -> None:
     assert sum(map(len, [*FOUND.values(), *IN_NO_FINDING.values()])) == 134
 
 
-@pytest.mark.repeats(after=4)
-@pytest.mark.slow
+@pytest.mark.runs("ci", cases=4)
 @pytest.mark.parametrize("name", FOUND)
 def test_each_action_after_the_first_snapshot_is_listed_or_counted_once(name: str) -> None:
     found = report(name)
@@ -279,7 +276,6 @@ def test_ordinary_work_is_not_among_the_first_findings(name: str) -> None:
     assert [work for work in ORDINARY[name] if work in first] == []
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", FOUND)
 def test_no_finding_is_about_a_rollback_by_nomad(name: str) -> None:
     assert not [
@@ -287,7 +283,6 @@ def test_no_finding_is_about_a_rollback_by_nomad(name: str) -> None:
     ]
 
 
-@pytest.mark.slow
 def test_a_finding_names_what_is_new_around_it() -> None:
     first = report("miner").findings.set_index("Place").loc["jobs/nomad-system/node-health"]
     assert first["Who"] == '"nomad-client-sync" (new management token, created 2026-12-24 01:54:50)'
@@ -353,7 +348,6 @@ def test_a_management_token_that_was_never_used_is_suspicious() -> None:
     assert "A dormant management token was used on a job" in also
 
 
-@pytest.mark.slow
 def test_the_search_for_a_purged_job_reads_the_snapshot_that_has_its_traces() -> None:
     [finding] = [finding for finding in report("hijacker").finding_list if finding.place == "jobs/shop/tst7f3a"]
     _, command, file, name = shlex.split(finding.advice)

@@ -25,7 +25,7 @@ from tests.investigate.triage.builders import (
 )
 from tests.support import forge, samples
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 SAVES = 'operator { capabilities = ["snapshot-save"] }'
 START_TIME = 62_135_596_800 + samples.SECONDS  # Go counts from the year 1
 BANK = variable("bank/key", password="hunter2")

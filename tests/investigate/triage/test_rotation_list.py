@@ -140,7 +140,7 @@ def test_a_job_is_decoded_once_although_its_status_and_the_order_of_its_maps_dif
     assert counts == [1, 0, 1]
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.nomad
 def test_the_commands_work_on_a_real_server(tmp_path, each_release):
     with servers(tmp_path, 1) as (server,):

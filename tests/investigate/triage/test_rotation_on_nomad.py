@@ -146,7 +146,7 @@ def stage(folder, seed, changes=60):
     return files, log, {name: {"everything"} if "everything" in read else read for name, read in cluster.read.items()}
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.nomad
 def test_the_list_has_exactly_what_the_api_gave_to_each_holder(tmp_path, each_release):
     files, log, expected = stage(tmp_path, seed=3)

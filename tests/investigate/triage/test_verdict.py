@@ -65,7 +65,7 @@ def saved(folder, steps):
     return folder
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", GOES_ON)
 def test_an_old_attack_that_is_still_registered_fails(name) -> None:
     found = triage(snapshots(*GOES_ON[name]))
@@ -135,7 +135,7 @@ def test_a_miner_that_is_only_a_warning_passes() -> None:
     assert triage(snapshots(ATTACK, OTHER), rules=rules).ok
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_result_has_no_truth_value() -> None:
     with pytest.raises(TypeError, match=r"`\.ok`"):
         bool(triage(snapshots(OTHER)))
@@ -163,7 +163,7 @@ def damaged_server(tmp_path):
     return server
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_damaged_log_makes_the_answer_incomplete(damaged_server) -> None:
     with pytest.warns(SeriesWarning):
         assert_incomplete(triage(DATA / "who-did-it" / "*.snap", log=damaged_server), "The Raft log is damaged.")
@@ -181,7 +181,7 @@ def test_the_command_exits_with_2_for_a_damaged_log(damaged_server) -> None:
         assert run("triage", DATA / "who-did-it" / "*.snap", "--log", damaged_server, *options).status == 2
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("week", "status"), [("outage", 2), ("intrusion", 1)])
 def test_a_backup_that_was_skipped_as_damaged_makes_the_answer_incomplete(tmp_path, week, status) -> None:
     for day in ("monday", "tuesday", "wednesday"):
@@ -198,14 +198,14 @@ def test_a_backup_that_was_skipped_as_damaged_makes_the_answer_incomplete(tmp_pa
         assert found.heading[0].startswith("Triage is incomplete.")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.filterwarnings("ignore::snapkit.snapshot.series_arguments.SeriesWarning")
 def test_a_redacted_copy_that_hides_a_miner_is_incomplete(tmp_path) -> None:
     snapkit.redact_snapshot(saved(tmp_path, [ATTACK]) / "0.snap", tmp_path / "copy.snap")
     assert_incomplete(triage(tmp_path / "copy.snap"), "Redacted copies hide commands")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.filterwarnings("ignore::snapkit.snapshot.series_arguments.SeriesWarning")
 def test_a_salvaged_copy_is_incomplete(tmp_path) -> None:
     content = (DATA / "nightly" / "outage" / "monday.snap").read_bytes()
@@ -214,7 +214,7 @@ def test_a_salvaged_copy_is_incomplete(tmp_path) -> None:
     assert_incomplete(triage(tmp_path / "copy.snap"), "Salvaged copies lack records")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.filterwarnings("ignore::snapkit.snapshot.series_arguments.SeriesWarning")
 def test_a_file_with_a_second_backup_is_incomplete(tmp_path) -> None:
     (tmp_path / "both.snap").write_bytes(b"".join(snapshots(OTHER, ATTACK)))

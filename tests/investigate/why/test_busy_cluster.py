@@ -26,7 +26,7 @@ def roles(explanation):
     return [change.role for change in explanation.changes]
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("days", [4, 5], ids=["with its allocations", "after a garbage collection"])
 def test_each_cause_comes_first_and_no_harmless_change_is_blamed(explain, days):
     for job, cause in CAUSES.items():

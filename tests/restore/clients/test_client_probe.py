@@ -7,7 +7,7 @@ import pytest
 from snapkit.client.cluster_errors import ClusterError
 from snapkit.restore.clients.client_probe import nodes_that_keep_directories, probe_clients, settle_probe
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 PROBE = "snapkit-probe-0123abcd"
 JOBS = {PROBE: "sysbatch", "snapkit-probe-00000000": "service", f"{PROBE}-of-a-user": "sysbatch"}

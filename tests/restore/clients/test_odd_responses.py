@@ -16,7 +16,7 @@ from tests.conftest import path_of
 from tests.restore.mock_cluster import MockCluster, simulate_clock
 from tests.restore.recovery import repairer
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 
 class OddCluster(MockCluster):
@@ -69,7 +69,7 @@ def with_value(field, replacement):
     return lambda value: value | {field: replacement} if field in value else value
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("omit", [without, lambda field: with_value(field, None)], ids=["missing", "null"])
 def test_no_missing_field_stops_a_repair_or_harms_a_live_allocation(repair, omit):
     seen = set()
@@ -200,7 +200,7 @@ class NullClient(snapkit.Client):
         return ApiResponse(with_null_leaves(response.value), response.index, response.known_leader, response.status)
 
 
-@pytest.mark.slow
+@pytest.mark.runs("ci")
 def test_a_whole_restore_ends_although_each_field_of_each_response_is_null(tmp_path):
     backup = path_of("v2.0.5/thursday")
     with snapkit.serve(path_of("v2.0.5/friday")) as server:

@@ -72,7 +72,7 @@ def in_place(cluster):
 # -- looking
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_check_only_lists_files_and_reads_checks():
     cluster = MockCluster()
     cluster.add_job("alive", ["n0"])
@@ -133,7 +133,7 @@ def test_without_a_socket_other_evidence_decides_or_none():
     assert states(cluster, reports) == expected
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_clients_before_the_socket_are_judged_by_the_age_of_their_statistics():
     cluster = MockCluster(1)
     cluster.node_stubs["n0"]["Version"] = "1.4.9"
@@ -179,7 +179,7 @@ def test_a_check_that_never_passed_in_a_deployment_is_only_a_warning():
 # -- repairing
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("port", [None, 0], ids=["no port", "dynamic port"])
 def test_each_replacement_starts_on_the_node_of_its_dead_allocation(journal, port):
     cluster = MockCluster(4)
@@ -201,7 +201,7 @@ def test_a_static_port_moves_to_another_node_or_waits_for_one_restart(journal):
     assert [step.restart_nodes for step in workloads.steps] == [("n0", "n1")]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_sticky_data_is_collected_only_after_it_has_moved(journal):
     cluster = MockCluster()
     (cache,) = cluster.add_job("cache", ["n1"], sticky=True)
@@ -213,7 +213,7 @@ def test_sticky_data_is_collected_only_after_it_has_moved(journal):
     assert (cluster.nodes_of("cache"), cluster.nodes_of("report")) == (["n1"], ["n1"])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_sticky_job_waits_for_its_node_to_accept_the_replacement(journal):
     cluster = MockCluster()
     (db,) = cluster.add_job("db", ["n1"], sticky=True, port=5432)
@@ -233,7 +233,7 @@ def test_a_repair_waits_until_a_restarted_agent_has_reported(monkeypatch):
     assert cluster.allocs[dead]["ClientStatus"] == "complete"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_sticky_jobs_with_static_ports_are_handed_over_one_at_a_time(journal):
     cluster = MockCluster()
     dead_allocs = [cluster.add_job(name, ["n0"], sticky=True, port=port)[0] for name, port in (("a", 1), ("b", 2))]
@@ -312,7 +312,7 @@ def test_a_failed_version_is_reverted_even_if_nomad_has_collected_its_deployment
     assert [(reason in step.text, step.command) for step in steps] == ([(True, REVERT)] if reason else [])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(journal, monkeypatch):
     cluster = MockCluster(1)
     (dead,) = cluster.add_job("web", ["n0"])
@@ -327,7 +327,7 @@ def test_a_failed_version_replaces_no_allocation_that_its_client_has_forgotten(j
     assert list(cluster.allocs) == [dead]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_waited_for(journal, monkeypatch):
     cluster = MockCluster(1)
     cluster.ended.update(cluster.add_job("db", ["n0"], port=5432))
@@ -338,7 +338,7 @@ def test_a_client_that_ignores_the_scheduler_gets_no_shared_port_and_is_not_wait
     assert time.monotonic() < 10
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_replicas_that_the_repair_has_gathered_on_one_node_are_reported(journal):
     cluster = MockCluster()
     cluster.ended.update([*cluster.add_job("pinned", ["n0", "n0"]), *cluster.add_job("web", ["n0", "n1"])])
@@ -351,7 +351,7 @@ def test_replicas_that_the_repair_has_gathered_on_one_node_are_reported(journal)
     assert cluster.node_stubs["n1"]["SchedulingEligibility"] == "ineligible"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_disk_that_only_migrates_is_sticky_too(journal):
     cluster = MockCluster(1)
     (db,) = cluster.add_job("db", ["n0"], port=5432)
@@ -361,7 +361,7 @@ def test_a_disk_that_only_migrates_is_sticky_too(journal):
     assert (cluster.collected, [allocation.id for allocation in repair.left]) == (set(), [db])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("eligibility", ["eligible", "ineligible"])
 def test_the_sticky_data_of_a_system_job_is_deleted_only_by_the_operator_after_a_copy(journal, eligibility):
     cluster = MockCluster(1)
@@ -398,7 +398,7 @@ def test_a_job_of_all_pools_is_kept_on_its_node_too(journal):
     assert cluster.nodes_of("web") == ["n2"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_job_whose_replacements_keep_ending_is_given_up(journal):
     cluster = MockCluster(1)
     cluster.ended.update(cluster.add_job("web", ["n0"]))
@@ -449,7 +449,7 @@ def confirming(cluster, journal, confirm, disks=None):
     return Repairer(cluster, journal, JobWatch(cluster, cluster.goals()), no_newer_tasks, confirm, print, disks)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("status", ["running", "complete"], ids=["a job", "only an address"])
 def test_a_refused_repair_writes_nothing(journal, status):
     def refuse(*_):
@@ -464,7 +464,7 @@ def test_a_refused_repair_writes_nothing(journal, status):
     assert cluster.writes == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_job_that_ends_during_the_repair_needs_its_own_confirmation(journal):
     cluster = MockCluster()
     cluster.ended.update(cluster.add_job("first", ["n0"]))
@@ -480,7 +480,7 @@ def test_a_job_that_ends_during_the_repair_needs_its_own_confirmation(journal):
     assert confirmed == ["first", "later"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("change", ["none", "alive", "silent", "no status", "data deleted"])
 def test_a_sticky_allocation_is_looked_at_again_before_it_is_handed_over(journal, monkeypatch, change):
     cluster = MockCluster()
@@ -505,7 +505,7 @@ def test_a_sticky_allocation_is_looked_at_again_before_it_is_handed_over(journal
     assert bool(cluster.stop_times) is (change == "none")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_while_a_client_ignores_the_scheduler_no_singleton_and_no_data_is_moved(journal):
     cluster = MockCluster()
     cluster.ended.update(cluster.add_job("single", ["n0"]))
@@ -514,7 +514,7 @@ def test_while_a_client_ignores_the_scheduler_no_singleton_and_no_data_is_moved(
     assert cluster.stop_times == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("obstacle", ["ineligible", "draining", "full", "no plan"])
 def test_sticky_data_is_not_left_behind_on_a_node_that_takes_no_replacement(journal, monkeypatch, obstacle):
     cluster = MockCluster()
@@ -529,7 +529,7 @@ def test_sticky_data_is_not_left_behind_on_a_node_that_takes_no_replacement(jour
     assert cluster.writes == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("sign", ["silent", "forgotten"])
 def test_no_directory_is_collected_on_a_guess(sign):
     cluster = MockCluster()
@@ -543,7 +543,7 @@ def test_no_directory_is_collected_on_a_guess(sign):
     assert (cluster.writes, db.must_stay) == ([], sign == "silent")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_only_the_nodes_that_a_job_may_use_become_ineligible(journal):
     cluster = MockCluster(4, pools=2)
     cluster.ended.update(cluster.add_job("web", ["n0"]))
@@ -551,7 +551,7 @@ def test_only_the_nodes_that_a_job_may_use_become_ineligible(journal):
     assert {path for _, path in cluster.writes if "/node/" in path} == {"/v1/node/n2/eligibility"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_error_leaves_no_node_ineligible_except_one_that_is_drained_since(journal):
     cluster = MockCluster()
 
@@ -566,7 +566,7 @@ def test_an_error_leaves_no_node_ineligible_except_one_that_is_drained_since(jou
     assert [node["SchedulingEligibility"] for node in cluster.nodes()] == ["eligible", "ineligible"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("later_step", ["ineligible", "rollback-upload"])
 def test_a_node_that_somebody_else_made_ineligible_stays_so(journal, later_step):
     cluster = MockCluster()
@@ -577,7 +577,7 @@ def test_a_node_that_somebody_else_made_ineligible_stays_so(journal, later_step)
     assert cluster.writes == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("state", ["running", "unknown"])
 def test_a_shared_dynamic_port_replaces_only_an_allocation_that_is_known_to_run(journal, state):
     allocation = Allocation("new", ("default", "web"), "service", state)

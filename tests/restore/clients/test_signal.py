@@ -9,7 +9,7 @@ from snapkit.restore.clients.job_watch import JobWatch
 from snapkit.restore.clients.last_reports import LastReports
 from tests.restore.mock_cluster import MockCluster, simulate_clock
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 
 @pytest.fixture

@@ -141,7 +141,7 @@ def test_each_release_shows_whether_its_client_is_still_stopping_tasks(folder, e
         assert newer_tasks.wait(dead) == {}
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("acls", [True, False], ids=["asking the client", "computed"])
 def test_a_restore_in_place_waits_for_the_queue_of_the_client(folder, acls):
     with released(folder, QUEUED, acls=acls) as lab:
@@ -150,7 +150,7 @@ def test_a_restore_in_place_waits_for_the_queue_of_the_client(folder, acls):
         lab.assert_turns("old", "new", "old")
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("raise_index", [False, True], ids=["restart", "raise-index"])
 def test_a_restore_on_new_servers_waits(folder, raise_index):
     with released(folder, SLOW, writes=100) as lab:
@@ -197,7 +197,7 @@ def test_an_allocation_that_returns_is_not_running_before_its_client_reports_it(
         assert (outcome.ok, outcome.workloads.not_running) == (False, [("default", "slow")])
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_at_a_terminal_the_prompts_survive_a_second_enter_a_lost_connection_and_a_colleague(folder):
     with released(folder, {"slow": 10}) as lab:
         environment = {"NOMAD_ADDR": lab.server.address, "NOMAD_TOKEN": lab.token}

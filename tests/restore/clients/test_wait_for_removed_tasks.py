@@ -31,7 +31,7 @@ def first_stop(recovery, probes=FOLLOWS, **options):
     return min(recovery.cluster.stop_times, default=None)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_kinds_of_tasks_stop_in_turn():
     tasks = [
         {"Leader": True, "KillTimeout": SECOND},
@@ -44,13 +44,13 @@ def test_the_kinds_of_tasks_stop_in_turn():
     assert stop_time(from_api(job, Job), "g") == 4231 + POSTSTOP + CLEANUP
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("others", "seconds"), [([], 0), ([600], 0), ([600, 5], 5), ([20, 20, 20, 20], 40)])
 def test_an_allocation_is_queued_only_while_two_others_stop(others, seconds):
     assert queue_time(others) == seconds
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("has_acls", "version", "busy_for", "waited"),
     [
@@ -75,7 +75,7 @@ def test_a_singleton_waits_for_its_client_or_else_for_the_queue(recovery, has_ac
     assert waited <= first_stop(recovery) < waited + 15
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("has_acls", "waited"), [(False, 0), (True, MIN_STOP_TIMEOUT)])
 def test_a_job_that_takes_too_long_is_left_down_unless_it_is_named(recovery, has_acls, waited):
     recovery.release("single", kill_timeout=600)
@@ -93,7 +93,7 @@ def test_a_job_that_takes_too_long_is_left_down_unless_it_is_named(recovery, has
     assert recovery.restarted == {"single"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_one_failed_request_does_not_end_the_wait_for_an_overdue_client(recovery, monkeypatch):
     failures = [ClusterError("The server closed the connection.")]
 
@@ -124,7 +124,7 @@ def test_a_client_that_has_finished_is_not_asked_again(recovery):
     assert first_stop(recovery) < 30
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_client_without_a_probe_holds_its_singletons_back(recovery):
     recovery.release("single")
     assert first_stop(recovery, ("accepts", "not probed")) is None
@@ -132,7 +132,7 @@ def test_a_client_without_a_probe_holds_its_singletons_back(recovery):
     assert "n1, which got no probe" in recovery.steps[0].text
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("has_acls", "waited"), [(True, 70), (False, 33)])
 def test_on_new_servers_any_client_may_have_the_newer_task(recovery, has_acls, waited):
     recovery.lose("single")
@@ -141,7 +141,7 @@ def test_on_new_servers_any_client_may_have_the_newer_task(recovery, has_acls, w
     assert waited <= first_stop(recovery) < waited + 15
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_on_new_servers_a_client_without_a_probe_counts_until_its_restart_was_advised(recovery):
     recovery.lose("single")
     assert first_stop(recovery, ("accepts", "not probed")) is None
@@ -150,7 +150,7 @@ def test_on_new_servers_a_client_without_a_probe_counts_until_its_restart_was_ad
     assert recovery.restarted == {"single"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_without_a_safety_snapshot_a_client_without_a_probe_counts_in_each_run(recovery):
     recovery.lose("single")
     recovery.has_new_servers = False
@@ -162,7 +162,7 @@ def test_without_a_safety_snapshot_a_client_without_a_probe_counts_in_each_run(r
     assert recovery.restarted == {"single"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("earlier_probes", [None, IGNORES])
 def test_on_new_servers_a_failed_probe_holds_the_singletons_back(recovery, monkeypatch, earlier_probes):
     def fail(*_):
@@ -177,7 +177,7 @@ def test_on_new_servers_a_failed_probe_holds_the_singletons_back(recovery, monke
     assert recovery.restarted == {"single"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_rollback_waits_for_the_task_that_its_restore_is_still_stopping(recovery):
     recovery.lose("single")
     recovery.add_newer("unrelated")
@@ -186,14 +186,14 @@ def test_a_rollback_waits_for_the_task_that_its_restore_is_still_stopping(recove
     assert first_stop(recovery) >= 40
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_system_job_waits_only_for_its_own_node(recovery):
     recovery.lose("agent", kind="system")
     recovery.cluster.stopping_until = {"n0": 30, "n1": 100}
     assert 30 <= first_stop(recovery) < 45
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_job_waits_for_the_slowest_of_its_groups(recovery):
     recovery.cluster.has_acls = False
     dead = [Allocation(seconds, ("default", "web"), "service", "lost") for seconds in ("10", "90", "20")]
@@ -202,7 +202,7 @@ def test_a_job_waits_for_the_slowest_of_its_groups(recovery):
     assert time.monotonic() >= 90
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("group", [{"EphemeralDisk": {"Sticky": True}}, {"Volumes": {"data": {"Type": "host"}}}])
 def test_replicas_with_data_wait_for_their_newer_tasks_too(recovery, group):
     recovery.release("db", ["n0", "n1"], group=group)
@@ -213,7 +213,7 @@ def test_replicas_with_data_wait_for_their_newer_tasks_too(recovery, group):
 # -- the offer
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_offer_has_only_safe_jobs_and_comes_after_their_newer_tasks(recovery):
     recovery.release("web", ["n0", "n1"])
     recovery.release("db", sticky=True)
@@ -227,7 +227,7 @@ def test_the_offer_has_only_safe_jobs_and_comes_after_their_newer_tasks(recovery
     assert [step.kind for step in recovery.steps] == ["repair"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_each_job_that_was_stopped_has_its_own_question_and_enter_leaves_it_down(recovery):
     recovery.release("web")
     recovery.lose("deleted")
@@ -242,14 +242,14 @@ def test_each_job_that_was_stopped_has_its_own_question_and_enter_leaves_it_down
     assert recovery.restarted == {"web"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_no_writes_nothing(recovery):
     recovery.release("web")
     assert offered(recovery, answer=False).offers
     assert (recovery.cluster.writes, recovery.checked.report.ok) == ([], False)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_yes_writes_nothing_if_another_state_was_restored_during_the_question(recovery, monkeypatch):
     monkeypatch.setattr(procedure, "check_state", mock.Mock(side_effect=ClusterError("Checked again.")))
     recovery.release("web")
@@ -281,7 +281,7 @@ def test_only_for_a_person_a_repair_goes_on_past_its_limit(recovery, counts_down
     assert (recovery.cluster.stop_times[-1] > 600) is counts_down
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_ctrl_c_ends_the_countdown_with_the_remaining_steps(recovery, monkeypatch):
     monkeypatch.setattr(Operator, "waits", mock.Mock(side_effect=[None, KeyboardInterrupt]))
     recovery.release("slow", kill_timeout=600)
@@ -290,13 +290,13 @@ def test_ctrl_c_ends_the_countdown_with_the_remaining_steps(recovery, monkeypatc
     assert recovery.steps[-1].command == REPAIR
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_there_is_no_offer_while_a_removed_task_can_not_be_reached(recovery):
     recovery.release("web")
     assert offered(recovery, orphans=[Orphan(("default", "other"), False, "n9", "n9")]).offers == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("obstacle", ["new servers", "ignoring client", "silent client", "slow task"])
 def test_there_is_no_offer_unless_it_is_safe(recovery, obstacle):
     recovery.release("web", node="n0")
@@ -306,7 +306,7 @@ def test_there_is_no_offer_unless_it_is_safe(recovery, obstacle):
     assert offered(recovery, IGNORES if obstacle == "ignoring client" else FOLLOWS, counts_down=True).offers == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("check", [None, CLIENT_ASLEEP, "check.differs"], ids=["no probe", "asleep", "wrong state"])
 def test_there_is_no_offer_unless_the_clients_act_on_the_right_state(recovery, check):
     recovery.release("web")
@@ -321,7 +321,7 @@ def test_there_is_no_offer_unless_the_clients_act_on_the_right_state(recovery, c
     assert not may_offer(recovery.session, checked)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_job_of_which_a_part_may_run_is_not_offered(recovery):
     recovery.release("web", ["n0", "n1"])
     recovery.cluster.silent = {"n1"}
@@ -329,7 +329,7 @@ def test_a_job_of_which_a_part_may_run_is_not_offered(recovery):
     assert safe_to_restart(recovery.session, recovery.checked.workloads) == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("has_safety_snapshot", [False, True])
 def test_enter_restarts_no_job_that_may_have_been_stopped_on_purpose(recovery, has_safety_snapshot):
     for number in range(MAX_QUESTIONS + 1):
@@ -362,7 +362,7 @@ def test_a_script_that_restarts_a_job_without_its_data_gets_the_name_of_the_copy
     assert "newer-db.tar on n0" in warning.message
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("sticky", [True, False])
 def test_the_advice_to_restart_another_job_by_name_puts_the_data_first(recovery, sticky):
     recovery.has_tar_commands = True
@@ -375,7 +375,7 @@ def test_the_advice_to_restart_another_job_by_name_puts_the_data_first(recovery,
     assert advice.startswith("First put the saved data of default/db back") is sticky
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("has_acls", "version"), [(True, "1.11.3"), (False, "1.11.3"), (True, "9.0.0")])
 def test_an_exit_that_no_client_has_shown_is_called_assumed(recovery, monkeypatch, has_acls, version):
     details = {}
@@ -389,7 +389,7 @@ def test_an_exit_that_no_client_has_shown_is_called_assumed(recovery, monkeypatc
     assert ("assumed" in details["stopped"]) != was_shown
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_short_outage_does_not_end_the_wait_for_a_client_without_a_probe(recovery, monkeypatch):
     def wait_for_connections(client, nodes, deadline):
         return set(nodes) if time.monotonic() < 5 else set()

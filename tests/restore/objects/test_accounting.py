@@ -30,7 +30,7 @@ def namespace():
         yield snapshot
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_pattern_selects_dead_services_and_names_what_it_omits(namespace):
     assert matching(namespace, "*/default/*") == [("jobs", "default", "scaled"), ("jobs", "default", "agent")]
     omitted = [each.key[::2] for each in omitted_by(namespace, ["*/default/*"])]

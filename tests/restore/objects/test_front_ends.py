@@ -160,7 +160,7 @@ def test_each_front_end_gets_a_job_back_from_a_directory_on_real_nomad(tmp_path,
             client.delete("/v1/job/app", purge="true")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_no_front_end_reads_a_private_member_of_a_recovery():
     members = {*dir(Recovery), *dir(Step), *vars(Recovery([], "", "", None, True))}
     private = {name for name in members if re.fullmatch(r"_[a-z_]*[a-z]", name)}
@@ -186,7 +186,7 @@ FORMS = {
 }
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("form", FORMS)
 def test_python_chooses_among_the_backups_of_each_form(form):
     with live(ACCIDENTS / "3.snap") as client:
@@ -218,7 +218,7 @@ def test_python_resolves_a_selector_as_the_command_does(selector):
         assert snapkit.recover(client, monday, selector, dry_run=True).steps["Key"].tolist() == [tuple(step["Key"])]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_one_snapshot_is_still_never_guessed_from_a_directory():
     with live(ACCIDENTS / "3.snap") as client:
         for call in (snapkit.open, lambda folder: snapkit.plan_restore(client, folder)):
@@ -260,7 +260,7 @@ def a_damaged_file(folder):
     return "jobs/blog/site"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("fill", "words", "stops_runbook"),
     [
@@ -289,7 +289,7 @@ def test_a_choice_in_doubt_is_refused_in_each_front_end(fill, words, stops_runbo
             assert (verdict.status, "1 newer backup could not be used" in verdict.text) == ("warning", True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_runbook_plans_no_other_objects_from_a_backup_that_it_chose_for_some():
     with live(ACCIDENTS / "3.snap") as client:
         runbook = snapkit.RecoverObjects(address=client.address, backup=ACCIDENTS)

@@ -24,7 +24,7 @@ WARNING = "ANOTHER CLUSTER"
 FAILS = "fails"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("server", "keys", "expected"),
     [
@@ -64,7 +64,7 @@ def test_only_a_cluster_that_ran_beside_the_backup_is_another_one(server, keys, 
     assert bool(origin.warning) == (expected == "warning")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("job", "variable", "seconds", "replaces", "is_refused"),
     [
@@ -114,7 +114,7 @@ def test_an_empty_standby_takes_a_recovery_in_parts(tmp_path, monkeypatch):
         assert WARNING in recover(DB, "--overwrite").err
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_warning_reaches_the_prompt_and_nothing_is_called_a_revert(monkeypatch):
     monkeypatch.setattr("snapkit.restore.recover.origin_of", lambda *_: Origin(f"It is from {WARNING}."))
     arguments = "recover", path_of("v2.0.5/monday"), "jobs/shop/web", "--overwrite"
@@ -144,7 +144,7 @@ def put(client, value):
 
 
 @pytest.mark.nomad
-@pytest.mark.parametrize("release", ["1.11.3", pytest.param("1.9.7", marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("release", ["1.11.3", pytest.param("1.9.7", marks=pytest.mark.runs("release"))])
 def test_each_front_end_tells_another_cluster_from_its_own_and_a_rebuilt_one(release, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with ExitStack() as stack:

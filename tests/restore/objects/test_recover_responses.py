@@ -10,7 +10,7 @@ from snapkit.restore.objects.recovery_result import RecoverError
 from tests.conftest import path_of
 from tests.runbooks.responses import alter, responding
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 MONDAY = path_of("v2.0.5/monday")
 WEB = "jobs/shop/web"
 DELETED_TOKEN = "acl_tokens/7b39c614-00c1-13d7-1142-f534b5184e2d"

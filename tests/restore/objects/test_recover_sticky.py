@@ -44,7 +44,7 @@ def client(tmp_path, monkeypatch):
         yield client
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_command_warns_before_it_writes(client, monkeypatch):
     arguments = ("recover", "night.snap", "jobs/*/*", "--overwrite")
     ran = run(*arguments, "--dry-run", "--json")
@@ -79,7 +79,7 @@ def test_the_result_the_runbook_and_the_files_warn(client):
     assert LIMIT not in output_of("recover", path_of("v2.0.5/friday"), WEB, "--to", "plain")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("allocations", "updates", "warns"),
     [

@@ -31,7 +31,7 @@ def client(tmp_path, monkeypatch):
         yield client
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("selection", [["--changed", "jobs"], ["jobs/*/*"]])
 def test_a_selection_of_many_jobs_writes_only_the_others(client, selection):
     client.delete("/v1/job/web", namespace="shop", purge="true")
@@ -59,7 +59,7 @@ def test_the_command_warns_before_it_writes_a_named_job(client, monkeypatch):
     assert run("recover", BACKUP, MINER, "--dry-run").err == ""
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_python_warns_before_it_writes(client):
     assert WARNING in snapkit.recover(client, BACKUP, [MINER], dry_run=True).warning
     with pytest.raises(UserWarning, match=WARNING):  # The tests turn warnings into errors.

@@ -75,7 +75,7 @@ def test_no_earlier_version_is_advised_for_a_live_job_that_may_work(monkeypatch,
     assert ("nomad job run" in step.note, bool(step.obj.todo)) == (is_advised, is_advised)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_without_overwrite_a_job_of_another_type_stops_all_writes():
     with live(RELEASES / "3.snap") as client:
         ran = run(
@@ -179,7 +179,7 @@ def test_the_files_name_the_policies_that_applied_to_a_task(attached, applies, t
     assert ("acl_policies/read" in " ".join(file.notes)) is applies
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_job_of_another_type_is_blocked_and_why_prints_no_command():
     with live(RELEASES / "3.snap"):
         ran = run("recover", RELEASES / "2.snap", "jobs/store/exporter", "--overwrite", "--dry-run")

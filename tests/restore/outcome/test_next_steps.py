@@ -42,7 +42,7 @@ def test_while_a_client_ignores_the_scheduler_only_jobs_that_may_run_twice_are_r
     assert recovery.restarted >= {"single", "sticky", "logs", "volume"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("sticky", "expected"),
     [
@@ -75,7 +75,7 @@ def test_sticky_jobs_wait_for_their_data_even_if_all_clients_follow_at_once(reco
     assert list(recovery.findings("check.job-data")) == ["job default/db"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_sticky_job_with_a_static_port_is_not_replaced_before_an_outcome_has_named_its_data(recovery):
     recovery.lose("db", sticky=True, port=5432)
     recovery.upload()
@@ -189,7 +189,7 @@ def orphans_of(cluster, status, synced_nodes=()):
         return find_orphans(cluster, replaced, restored, synced_nodes)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("status", "silent", "synced_nodes", "count"),
     [
@@ -209,7 +209,7 @@ def test_removed_allocations_are_orphans_while_their_client_cannot_be_reached(
     assert len(orphans_of(recovery.cluster, status, synced_nodes)) == count
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_job_that_may_run_on_an_unreachable_client_is_restarted_only_by_name(recovery):
     recovery.has_new_servers = False
     recovery.lose("single")

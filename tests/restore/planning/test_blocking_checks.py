@@ -20,7 +20,7 @@ from tests.restore.small_restores import BACKUP, small_state
 from tests.support import samples
 from tests.support.failed_requests import fail_requests
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 DENIED = (403, "Permission denied")
 

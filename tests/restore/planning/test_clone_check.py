@@ -18,7 +18,7 @@ from tests.cli import run
 from tests.restore.accidents import live
 from tests.support import forge, samples
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 CLUSTER = "0123abcd"
 PAST, FUTURE = 1_700_000_000_000, 9_000_000_000_000

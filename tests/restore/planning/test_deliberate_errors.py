@@ -24,7 +24,7 @@ from tests.restore.restoring import CONFIRM, failing
 from tests.restore.small_restores import BACKUP, small_state
 from tests.support import forge
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 STAGING = "0123abcd"
 #: What the prompt says about each error.
@@ -165,7 +165,7 @@ def test_only_a_restore_that_destroys_something_has_an_error(small, backup, is_i
     assert [error.check for error in snapkit.plan_restore(small.client, backup).errors()] == errors
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("check", DELIBERATE)
 def test_an_accepted_error_does_not_stop_the_resume(small, check):
     cause(small, check)

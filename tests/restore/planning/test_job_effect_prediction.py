@@ -24,7 +24,7 @@ def heirs(live, backup):
         return {disk.allocation: disk.to_allocation for job in job_effects(now, then, ()) for disk in job.disks}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("allocs", "holder"),
     [
@@ -46,19 +46,19 @@ def test_each_newer_allocation_that_holds_sticky_data_is_named(allocs, holder):
         assert heirs(state(allocs), BACKUP) == {holder: "old"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_neither_a_canary_nor_a_pending_allocation_has_the_data():
     assert heirs(state([alloc("canary", DB, CreateIndex=9), alloc("new", DB)]), BACKUP) == {"canary": "", "new": "old"}
     waiting = alloc("next", DB, ClientStatus="pending", CreateIndex=9)
     assert heirs(state([waiting, alloc("new", DB, runs=False)]), BACKUP) == {"next": "", "new": "old"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_running_allocation_that_has_ended_in_the_restored_state_loses_its_disk():
     assert heirs(BACKUP, state([alloc("old", DB, runs=False), alloc("new", DB)])) == {"old": "new"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("is_listed", "migrate", "previous", "is_late"),
     [(False, False, "", True), (True, True, "first", True), (True, True, "", False), (True, False, "first", False)],
@@ -75,14 +75,14 @@ def test_a_disk_is_unpacked_after_the_upload_if_the_client_may_empty_the_directo
         assert removed_disks(replaced, restored) == [(("default", "db"), "new", "old", "one", is_late)]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_disk_of_a_system_job_is_not_handed_to_another_node():
     logs = job("logs", sticky=True, kind="system")
     live = state([alloc("old", logs, runs=False), alloc("new", logs, node="two")])
     assert heirs(live, state([alloc("old", logs)])) == {"new": ""}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("disk", "count"), [({"sticky": True}, 2), ({"migrate": True}, 1)], ids=["sticky", "migrate"])
 def test_data_follows_an_allocation_to_another_node_only_with_migrate(disk, count):
     db = job("db", **disk)
@@ -183,7 +183,7 @@ def all_sticky(monkeypatch):
     monkeypatch.setattr(Alloc, "has_sticky_disk", property(lambda alloc: alloc.JobID == "web"))
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.usefixtures("all_sticky")
 def test_a_restore_and_its_rollback_each_need_the_acceptance(friday, tmp_path):
     client = client_of(friday)
@@ -209,7 +209,7 @@ def test_a_restore_and_its_rollback_each_need_the_acceptance(friday, tmp_path):
     assert "check.data-lost" in set(outcome.to_frame()["Check"])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.usefixtures("all_sticky")
 def test_a_resume_that_has_sent_nothing_needs_the_acceptance_too(runs, monkeypatch):
     with monkeypatch.context() as killed, pytest.raises(KeyboardInterrupt):  # noqa: PT012
@@ -249,7 +249,6 @@ def test_only_the_parameter_accept_gives_up_a_disk_in_the_runbook(friday, tmp_pa
     assert state_of(read(run.journal)) == "rolled back"
 
 
-@pytest.mark.slow
 @pytest.mark.usefixtures("all_sticky")
 @pytest.mark.parametrize("front_end", ["runbook", "wizard"])
 def test_an_interrupted_upload_can_be_repeated_with_the_acceptance(friday, tmp_path, monkeypatch, front_end):
@@ -289,7 +288,7 @@ def test_a_restore_changes_only_the_record_of_a_volume():
     assert messages["table jobs, default/billing-db"].endswith("will be deleted.")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     "successor", [alloc("new", DB, ClientStatus="pending"), alloc("new", job("db"))], ids=["pending", "not sticky"]
 )
@@ -297,17 +296,17 @@ def test_a_successor_that_has_not_taken_the_data_leaves_it_at_risk(successor):
     assert heirs(state([alloc("mid", DB, runs=False, NextAllocation="new"), successor]), BACKUP)["mid"] == "old"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_on_new_servers_each_sticky_disk_of_the_backup_may_be_at_risk():
     assert list(of_check(effects(samples.archive({}), BACKUP, are_new_servers=True), DATA_LOST)) == ["db, group g"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_disk_on_a_node_that_is_cut_off_is_at_risk():
     assert heirs(state([alloc("new", DB, node="gone", ClientStatus="unknown")]), BACKUP) == {"new": "old"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("restored", "still_runs"),
     [

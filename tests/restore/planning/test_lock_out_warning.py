@@ -63,7 +63,6 @@ def test_a_later_backup_counts_only_if_it_has_the_old_tokens_again(tmp_path):
         assert not is_locked_out_again(before, [*live, *tokens_of(before)])
 
 
-@pytest.mark.slow
 def test_an_accepted_restore_warns_in_its_outcome_but_its_rollback_does_not(client):
     assert not found(snapkit.preflight(client, THURSDAY), WOULD_UNDO)
     lock_out(client)
@@ -78,7 +77,6 @@ def test_an_accepted_restore_warns_in_its_outcome_but_its_rollback_does_not(clie
     assert not found(snapkit.rollback_restore(client, "j.jsonl", **options).report, HAS_UNDONE)
 
 
-@pytest.mark.slow
 def test_a_rollback_to_before_a_lock_out_has_to_be_accepted(client):
     planned = snapkit.plan_restore(client, FRIDAY)
     snapkit.apply_restore(client, planned, FRIDAY, journal="j.jsonl", confirm=CONFIRM, timeout=0)
@@ -91,7 +89,6 @@ def test_a_rollback_to_before_a_lock_out_has_to_be_accepted(client):
     assert found(snapkit.resume_restore(client, "j.jsonl", accept=[WOULD_UNDO], **options).report, HAS_UNDONE)
 
 
-@pytest.mark.slow
 def test_the_runbook_leaves_the_lock_out_as_an_open_task(client, tmp_path):
     record(tmp_path / "work")
     book = snapkit.RestoreCluster(address=client.address, backup=FRIDAY, confirm=CONFIRM, work="work", timeout=0)
@@ -103,7 +100,6 @@ def test_the_runbook_leaves_the_lock_out_as_an_open_task(client, tmp_path):
     assert "Lock out again" in repr(book.finish())
 
 
-@pytest.mark.slow
 def test_the_runbook_that_undoes_a_restore_warns_in_its_plan_and_its_outcome(client):
     planned = snapkit.plan_restore(client, FRIDAY)
     snapkit.apply_restore(client, planned, FRIDAY, journal="j.jsonl", confirm=CONFIRM, timeout=0)
@@ -117,7 +113,6 @@ def test_the_runbook_that_undoes_a_restore_warns_in_its_plan_and_its_outcome(cli
     assert "Lock out again" in repr(book.finish())
 
 
-@pytest.mark.slow
 def test_the_wizard_warns_beside_its_confirmation_and_in_its_outcome(client, tmp_path):
     lock_out(client)
     wizard = RestoreWizard(client, FRIDAY, tmp_path / "j.jsonl", timeout=0)

@@ -40,7 +40,7 @@ def test_the_way_to_a_token_depends_on_the_backup(tables, way):
     assert way in lost.advice
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("seconds", "severities"), [(13, ["error"]), (300, ["warning"]), (3600, [])])
 def test_a_token_that_expires_soon_is_named(seconds, severities):
     token = TOKEN | {"ExpirationTime": (NOW + timedelta(seconds=seconds)).isoformat()}
@@ -57,7 +57,7 @@ EXPIRED = {"ExpirationTime": (NOW - timedelta(days=1)).isoformat()}
 SUCCESSOR = {"Type": "management", "AccessorID": "b", "SecretID": "next"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("tokens", "token_after", "check"),
     [

@@ -73,7 +73,7 @@ def test_no_outcome_names_a_saved_copy_without_a_list(recovery):
     assert ("keep" in warning.message.lower(), "knows of no saved disk" in warning.message) == (False, True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_script_gets_the_command_for_a_sticky_job_with_a_static_port_in_the_file(recovery):
     recovery.has_new_servers = False
     recovery.lose("db", sticky=True, port=5432)
@@ -244,7 +244,7 @@ def test_only_the_command_of_a_finding_stands_alone():
     assert [line.text for line in lines if line.kind == "command"] == ["nomad job status"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("typed", "default", "answer"), [("\n", True, True), ("\n", False, False), ("y\n", False, True), ("", True, False)]
 )
@@ -253,7 +253,7 @@ def test_enter_takes_the_default_and_the_end_of_the_input_means_no(monkeypatch, 
     assert TerminalDialog(may_offer=True).accepts(RestartOffer((("shop", "web"),), (), default)) is answer
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("may_offer", "is_terminal"), [(True, True), (True, False), (False, True)])
 def test_only_a_prompt_on_a_terminal_allows_an_offer(monkeypatch, may_offer, is_terminal):
     monkeypatch.setattr("sys.stderr.isatty", lambda: is_terminal, raising=False)

@@ -309,14 +309,14 @@ def test_a_rollback_names_the_jobs_that_were_stopped_for_the_restore():
         assert sum("STOPPED" in line.text for line in rollback_screen(plan, "", None, (), jobs).warnings) == count
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_names_stay_text():
     plan = released(job("<script>\nPlan: fine"))
     assert "<script>" not in plan.to_html()
     assert sum(line.startswith("Plan: ") for line in plan.to_text().splitlines()) == 1
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_next_command_accepts_no_loss_and_its_restore_keeps_the_script_of_the_plan(tmp_path, capsys):
     plan, file = restore_plan.with_script(released(DB), tmp_path / "plan.json")
     restore_plan.print_plan(plan, Request(["night.snap"]), tmp_path / "plan.json", file, False)
@@ -365,7 +365,7 @@ def test_only_the_old_servers_announce_an_offer_to_restart(are_new_servers):
     assert ("offers" in footnote) == (not are_new_servers)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_new_servers_get_the_recipe_filled_in():
     screen = plan_screen(plan_of(samples.archive({}), BACKUP, are_new_servers=True))
     assert screen.table.rows == [("!", "db", "?", "1 x v0", "down until its data is back", "sticky disk")]
@@ -380,7 +380,7 @@ def test_the_losses_of_another_cluster_are_not_called_conditional():
     assert "1 sticky disk is DELETED" in plan_screen(plan).decision
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_file_of_commands_replaces_only_its_own_kind(tmp_path):
     (tmp_path / "plan.disks.txt").write_text("my notes")
     for command in ("first", "second"):
@@ -401,7 +401,7 @@ def test_references_to_the_manual_resolve_from_any_directory(tmp_path):
         assert manual.section(anchor)[:40] in (tmp_path / page).read_text(encoding="utf-8")
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_script_does_not_replace_the_commands_that_an_earlier_version_wrote_for_a_journal(tmp_path):
     journal = tmp_path / "restore.jsonl"
     earlier = write_beside(journal, ["unpack"])
@@ -409,7 +409,7 @@ def test_the_script_does_not_replace_the_commands_that_an_earlier_version_wrote_
     assert earlier.read_text() == f"{HEADER}\nunpack\n"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_plan_is_shown_without_the_login_and_the_query_of_its_url(busy):
     url = "https://ops:Zq8@backups.example/night.snap?signature=Zq8"
     plan = replace(busy, archive={**busy.archive, "source": url}, jobs=())

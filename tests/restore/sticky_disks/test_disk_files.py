@@ -15,7 +15,7 @@ from snapkit.restore.sticky_disks.disk_commands import write_beside
 from snapkit.restore.sticky_disks.disk_list import DiskRecord, SavedDisk, merged, read_list, read_record, write_list
 from snapkit.restore.sticky_disks.script import StickyScript
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 DISK = SavedDisk("default", "db.g[0]", "n1", "new", "n0", "old")
 OTHER = SavedDisk("default", "db.g[1]", "n1", "other")

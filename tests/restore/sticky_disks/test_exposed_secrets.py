@@ -48,7 +48,7 @@ def readers(live, backup=None, *, new_servers="", save="unsaved"):
     return {name for finding in findings for name in finding.message.rpartition(": ")[2].rstrip(".").split(", ")}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_each_kind_of_reader_is_named_and_nobody_who_gains_nothing():
     tokens = [
         ROOT,

@@ -93,7 +93,7 @@ def test_the_refusal_names_the_agent_that_has_to_confirm_a_save(site):
     site.nodes["one"].start()  # so that it stops its tasks at the end
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_disks_that_are_saved_after_the_plan_leave_no_task(site, tmp_path):
     options = {"address": site.client.address, "work": tmp_path / "work"}
     restore = snapkit.RestoreCluster(backup="night.snap", **options)
@@ -111,7 +111,7 @@ def test_disks_that_are_saved_after_the_plan_leave_no_task(site, tmp_path):
         assert not [task for task in runbook.finish().todo if "unsaved" in task]
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_the_way_through_the_wizard(site):
     wizard = snapkit.RestoreWizard(site.client, "night.snap", JOURNAL)
     wizard.plan_button.click()

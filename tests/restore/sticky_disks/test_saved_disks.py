@@ -59,7 +59,7 @@ def severities(recovery):
     return {place.removeprefix("job default/"): finding.severity for place, finding in findings.items()}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_only_a_saved_replica_is_held_back_and_only_until_its_data_is_in_place(saved):
     script = saved.session.sticky_script
     steps = saved.check(FOLLOWS)
@@ -74,7 +74,7 @@ def test_only_a_saved_replica_is_held_back_and_only_until_its_data_is_in_place(s
     assert script.listed() == saved.session.disk_record.pending == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("lost", ["alloc/data", "t/local"])
 def test_a_part_that_the_running_allocation_lacks_is_an_error_with_the_path_of_the_copy(saved, lost):
     put_back(saved.cluster)
@@ -86,21 +86,21 @@ def test_a_part_that_the_running_allocation_lacks_is_an_error_with_the_path_of_t
     assert (saved.checked.report.ok, saved.checked.report.state_ok) == (False, True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_restart_by_name_goes_without_the_data_and_stays_a_warning(saved):
     saved.check(FOLLOWS, named=["default/db"])
     assert "db" in saved.restarted
     assert (saved.check(), severities(saved)) == ([], {"db": "warning"})
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_data_is_put_back_before_any_agent_is_restarted(saved):
     saved.lose("ingress", kind="system", port=443)
     saved.upload()
     assert [step.kind for step in saved.check(FOLLOWS)] == ["put data back", "caveat", "restart agents", "repair"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("check", ["check.client-asleep", "check.client-not-probed"])
 def test_a_finding_that_advises_an_agent_restart_puts_the_data_first(saved, check):
     saved.check()
@@ -131,7 +131,7 @@ def forget(cluster, allocation):
     cluster.allocs[allocation]["TaskStates"]["t"]["Events"].append({"Type": "Received", "Time": 3})
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("named", [[], ["default/db"]], ids=["lost", "named"])
 @pytest.mark.parametrize("collects", [True, False])
 def test_a_forgotten_allocation_is_not_stopped_on_a_client_that_collects_at_once(saved, collects, named):
@@ -155,7 +155,7 @@ def test_the_outcome_names_the_batch_job_that_the_agent_restart_starts_too(saved
     assert any("also start billing.g[0] on n0" in step.text for step in saved.check(FOLLOWS))
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("is_put_back", [True, False])
 def test_a_disk_that_is_put_back_ends_the_wait_for_a_node_without_a_probe(saved, is_put_back):
     (source,) = [key for (key,) in saved.session.states["before"].records("allocs") if "db" in key and key != TARGET]
@@ -169,7 +169,7 @@ def test_a_disk_that_is_put_back_ends_the_wait_for_a_node_without_a_probe(saved,
     assert list(deadlines.values()) == ([] if is_put_back else [math.inf])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_on_new_servers_a_save_after_the_upload_holds_its_replica_too(recovery):
     recovery.lose("db", sticky=True)
     recovery.upload()
@@ -178,7 +178,7 @@ def test_on_new_servers_a_save_after_the_upload_holds_its_replica_too(recovery):
     assert (recovery.restarted, recovery.session.disk_record.disks) == (set(), (DISK,))
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_sticky_job_that_is_pending_in_the_backup_is_never_told_to_stop(recovery):
     (pending,) = recovery.cluster.add_job("db", ["n0"], sticky=True)
     recovery.cluster.allocs[pending]["ClientStatus"] = "pending"
@@ -186,7 +186,7 @@ def test_a_sticky_job_that_is_pending_in_the_backup_is_never_told_to_stop(recove
     assert not any("job stop" in step.text for step in recovery.check())
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_clients_show_which_disks_are_saved(recovery):
     cluster = recovery.cluster
     allocations = cluster.add_job("db", ["n0", "n0", "n0", "n0", "n1"], sticky=True)
@@ -200,7 +200,7 @@ def test_the_clients_show_which_disks_are_saved(recovery):
     assert [disk.save for disk in job.disks] == ["saved", "unsaved", "gone", "unsaved", "unknown"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("at_beginning", "now", "is_refused"),
     [((), (), True), ([DATA_LOST], (), False), ((), [DATA_LOST], False)],
@@ -217,7 +217,7 @@ def test_an_unsaved_disk_stops_the_upload_unless_its_loss_was_accepted(saved, at
     assert [disk.source for disk in session.sticky_script.listed()] == ([] if is_refused else ["a"])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_stale_list_holds_no_replica_that_has_run_since(saved):
     session = saved.session
     session.sticky_script.assign([DISK])
@@ -225,7 +225,7 @@ def test_a_stale_list_holds_no_replica_that_has_run_since(saved):
     assert (session.disk_record.disks, session.sticky_script.listed()) == ((), [DISK.without_target()])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_reschedule_during_the_upload_aborts_it(saved):
     require_no_move(saved.session)
     saved.journal.path.with_name("before.snap").write_bytes(state([alloc("newer", DB, PreviousAllocation="new")]))
@@ -234,7 +234,7 @@ def test_a_reschedule_during_the_upload_aborts_it(saved):
         require_no_move(saved.session)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("runs", "has_data", "waived", "source"),
     [(False, True, (), "new"), (True, False, (), "new"), (True, True, (), TARGET), (True, False, ["new"], TARGET)],
@@ -252,7 +252,7 @@ def test_an_undo_gives_a_replica_the_disk_that_continues_its_data(saved, runs, h
     assert bool(job.unsaved_disks) is runs
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("is_canary", "targets"), [(True, ["new"]), (False, ["new", "other"])])
 def test_an_undo_gives_a_disk_without_a_target_back_unless_it_is_that_of_a_canary(saved, is_canary, targets):
     other = alloc("other", DB, DeploymentStatus={"Canary": is_canary})
@@ -262,7 +262,7 @@ def test_an_undo_gives_a_disk_without_a_target_back_unless_it_is_that_of_a_canar
     assert [disk.to_allocation for disk in job.disks] == targets
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_list_opens_as_an_editor_saves_it_and_a_damaged_one_is_an_error(tmp_path):
     path = tmp_path / "list"
     path.write_bytes("\t".join(DISK).encode("utf-8-sig") + b"\r\n\r\na\tb\tc\td\r\n")
@@ -275,7 +275,7 @@ def test_a_list_opens_as_an_editor_saves_it_and_a_damaged_one_is_an_error(tmp_pa
 # -- before the upload
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("is_in_plan", [True, False])
 def test_an_upload_to_new_servers_needs_a_finished_save(saved, is_in_plan):
     session = saved.session
@@ -289,7 +289,7 @@ def test_an_upload_to_new_servers_needs_a_finished_save(saved, is_in_plan):
     assert [disk.source for disk in session.disk_record.disks] == ["new", "other"]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("save", "disks"), [("unknown", (DISK,)), ("unsaved", ())])
 def test_the_list_stands_in_for_a_marker_only_if_the_client_is_silent(saved, save, disks):
     session = saved.session
@@ -301,7 +301,7 @@ def test_the_list_stands_in_for_a_marker_only_if_the_client_is_silent(saved, sav
     assert session.disk_record.disks == disks
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("directory", "save"), [("alloc", "unknown"), ("alloc/data", "gone")])
 def test_a_marker_without_data_is_no_save(saved, monkeypatch, directory, save):
     listings = {"/": ["alloc", "t", SAVED], "alloc": [] if directory == "alloc" else ["logs"]}
@@ -328,7 +328,7 @@ def restored_with(recovery, *disks, finished=True):
     recovery.journal.write("saved-disks", "done", disks=[list(disk) for disk in disks], finished=finished)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("reason", ["saved for the restore", "in the list", "none", "accepted"])
 def test_an_unsaved_disk_stops_a_rollback_unless_its_loss_is_accepted(undo, reason):
     session = undo.session
@@ -344,7 +344,7 @@ def test_an_unsaved_disk_stops_a_rollback_unless_its_loss_is_accepted(undo, reas
     assert [error.check for error in errors] == ([] if reason == "accepted" else [DATA_LOST])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_rollback_records_the_current_disk_and_gives_the_waived_one_to_nobody(undo):
     current = undo.cluster._place("db", DISK.name, "n0")
     undo.cluster.files[current]["/"] = [SAVED]
@@ -354,7 +354,7 @@ def test_a_rollback_records_the_current_disk_and_gives_the_waived_one_to_nobody(
     assert {disk.source: disk.target for disk in undo.session.disk_record.disks} == {current: TARGET, TARGET: ""}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("is_sticky", [True, False])
 def test_a_rollback_of_an_unreadable_state_stops_if_a_job_has_a_sticky_disk(recovery, is_sticky):
     recovery.release("db", sticky=is_sticky)
@@ -365,7 +365,7 @@ def test_a_rollback_of_an_unreadable_state_stops_if_a_job_has_a_sticky_disk(reco
     assert all("default/db" in error.message and f"--accept {DATA_LOST}" in error.advice for error in errors)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_rollback_of_an_unreadable_state_returns_the_saved_disks_unless_they_are_stale(undo):
     restored_with(undo, OLD, OTHER)
     undo.session.run.accepts = [DATA_LOST]
@@ -375,7 +375,7 @@ def test_a_rollback_of_an_unreadable_state_returns_the_saved_disks_unless_they_a
     assert inherited_record(undo.journal.entries, undo.session.sent) == DiskRecord()
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("case", ["has run before", "silent client", "has just exited"])
 def test_an_undo_prefers_the_current_disk_if_it_may_have_newer_data(saved, monkeypatch, case):
     cluster = saved.cluster
@@ -389,7 +389,7 @@ def test_an_undo_prefers_the_current_disk_if_it_may_have_newer_data(saved, monke
     assert [disk.allocation for disk in job.disks if disk.to_allocation == "new"] == [TARGET]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_rollback_retires_the_list_of_its_restore(undo):
     script = StickyScript.of_restore(undo.session.run.plan, undo.journal.path)
     script.assign([OLD])
@@ -402,7 +402,7 @@ def test_a_rollback_retires_the_list_of_its_restore(undo):
 # -- after the upload
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("progress", "has_steps"), [("arrived", True), ("missing", False)])
 def test_a_disk_stays_pending_until_it_has_arrived_and_no_step_is_left(saved, progress, has_steps):
     saved.check()
@@ -411,13 +411,13 @@ def test_a_disk_stays_pending_until_it_has_arrived_and_no_step_is_left(saved, pr
     assert saved.session.disk_record.pending == [DISK]
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_restart_by_name_gives_up_no_disk_of_another_job(saved):
     saved.check(FOLLOWS, named=["cache"])
     assert (saved.restarted, saved.session.disk_record.pending) == ({"cache"}, [DISK])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_replica_whose_files_cannot_be_read_is_held_back(saved, monkeypatch):
     listing = saved.cluster._list
 
@@ -431,7 +431,7 @@ def test_a_replica_whose_files_cannot_be_read_is_held_back(saved, monkeypatch):
     assert saved.restarted == {"cache"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_failed_replica_without_its_data_holds_the_others_of_its_job_back(recovery):
     recovery.release("db", ["n0", "n1"], sticky=True)
     recovery.upload()
@@ -441,7 +441,7 @@ def test_a_failed_replica_without_its_data_holds_the_others_of_its_job_back(reco
     assert recovery.cluster.writes == []
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_data_that_the_probe_of_the_collectors_has_deleted_holds_its_replica_back(saved, monkeypatch):
     def probe(cluster, _, nodes):
         cluster.files.clear()
@@ -453,7 +453,7 @@ def test_data_that_the_probe_of_the_collectors_has_deleted_holds_its_replica_bac
     assert saved.restarted == {"cache"}
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("is_signalled", [False, True])
 def test_an_allocation_that_stays_in_place_is_signalled_once(saved, is_signalled):
     cluster = saved.cluster
@@ -466,7 +466,7 @@ def test_an_allocation_that_stays_in_place_is_signalled_once(saved, is_signalled
     assert (("PUT", f"/v1/client/allocation/{TARGET}/restart") in cluster.writes) is not is_signalled
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_disk_of_an_allocation_that_started_after_the_upload_is_not_put_back(recovery):
     recovery.lose("db", sticky=True)
     recovery.upload()
@@ -475,7 +475,7 @@ def test_a_disk_of_an_allocation_that_started_after_the_upload_is_not_put_back(r
     assert recovery.session.disk_record is None
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("case", "progress"),
     [
@@ -504,7 +504,7 @@ def test_only_its_own_marker_shows_that_a_running_replica_has_its_data(recovery,
 # -- a rollback while the clients are still stopping tasks
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_a_completed_allocation_is_not_replaced_with_an_empty_disk_unless_its_job_is_named(saved):
     put_back(saved.cluster)
     saved.cluster.allocs[TARGET]["ClientStatus"] = "complete"
@@ -518,7 +518,7 @@ def test_a_completed_allocation_is_not_replaced_with_an_empty_disk_unless_its_jo
     assert "db" in saved.restarted
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("completes", "stopped"), [("before", []), ("during", ["00000001-db"])])
 def test_the_repair_of_another_replica_never_stops_the_completed_one(completes, stopped, recovery, monkeypatch):
     recovery.release("db", ["n0", "n0"], sticky=True)
@@ -540,7 +540,7 @@ def test_the_repair_of_another_replica_never_stops_the_completed_one(completes, 
     assert [path.split("/")[3] for _, path in cluster.writes if path.endswith("-db/stop")] == stopped
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("is_saved", "kill_timeout", "stop_time", "waited"),
     [
@@ -566,7 +566,7 @@ def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(
     assert time.monotonic() == pytest.approx(waited, abs=2)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("case", "waited"), [("its own", 205), ("a later disk", 0), ("runs again", 0), ("older", 0), ("superseded", 0)]
 )
@@ -594,7 +594,7 @@ def test_a_second_restore_gets_the_disk_that_the_first_gave_to_no_allocation(rec
     assert pending == ([disk._replace(to_node="n0", target=TARGET)] if case in ("its own", "a later disk") else [])
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_the_client_hears_of_a_completed_allocation_that_was_replaced(recovery):
     """Otherwise, it would start the allocation at the next restart of its agent, beside the replacement."""
     recovery.lose("web")

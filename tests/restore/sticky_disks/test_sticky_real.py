@@ -64,7 +64,7 @@ def test_a_reschedule_after_the_save_stops_the_upload_and_a_cancel_undoes_the_sa
     assert (site.rows("db"), site.rows("other")) == ("122", "12")
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])  # The latter has no `operator client-state`.
 def test_an_undo_takes_the_disk_that_runs_and_not_the_dead_one_beside_it(tmp_path, monkeypatch, release):
     monkeypatch.setenv("NOMAD_BIN", installed(release))
@@ -85,7 +85,7 @@ def test_an_undo_takes_the_disk_that_runs_and_not_the_dead_one_beside_it(tmp_pat
             site.wait_for_rows(db="1212")
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])
 def test_the_disks_in_an_alloc_dir_are_missed_aloud_and_saved_through_a_link(tmp_path, monkeypatch, release):
     monkeypatch.setenv("NOMAD_BIN", installed(release))
@@ -108,7 +108,7 @@ def test_the_disks_in_an_alloc_dir_are_missed_aloud_and_saved_through_a_link(tmp
         site.wait_for_rows(db="121")
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_an_undo_does_not_take_an_empty_canary_for_a_replica_without_its_data(site):
     site.live_a_day(db="one")
     site.start_canary("db", 3)
@@ -142,7 +142,7 @@ def test_a_job_that_an_agent_restart_has_started_empty_is_an_error_and_keeps_its
     assert (accepted.status, "warning: check.job-data" in accepted.out) == (0, True), accepted
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_a_held_job_blocks_another_restore_and_gets_its_own_disk_back_in_an_undo(site):
     site.live_a_day(db="one")
     site.plan_and_save()
@@ -167,7 +167,7 @@ def change_task(site, job, **fields):
     pause()
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize("release", ["1.11.3", "1.4.9"])
 def test_a_renamed_task_keeps_its_files_through_a_restore_and_its_undo(tmp_path, monkeypatch, release):
     def rows_of(task):
@@ -224,7 +224,7 @@ def test_on_a_client_above_its_limit_the_allocation_starts_in_place_even_after_a
         assert (run(*RESUME, "--restart-lost").status, site.current("db")["ID"]) == (0, restored)
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_the_disk_that_a_move_without_migrate_has_left_behind_is_named_and_kept(tmp_path, monkeypatch):
     with sticky_site(tmp_path, monkeypatch, "one", "two") as site:
         site.release(1, db="one")

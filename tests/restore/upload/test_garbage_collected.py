@@ -19,7 +19,7 @@ BACKUP = {
 }
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("last_write", "places"),
     [

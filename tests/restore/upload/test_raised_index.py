@@ -13,7 +13,7 @@ from snapkit.restore.upload.before.begin_or_resume import reopen, session_of
 from tests.restore.plans import plan_with
 from tests.restore.small_restores import OTHER
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 
 def plan_for(*builds, allocations=1, are_new_servers=True):

@@ -9,7 +9,7 @@ from snapkit.restore.upload.after.removed_allocations import RemovedAllocations
 from tests.restore.node_states import alloc, job
 from tests.restore.recovery import FOLLOWS
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 
 def removed(recovery):

@@ -15,7 +15,7 @@ from tests.restore.small_restores import OTHER
 from tests.support.failed_requests import UNKNOWN, fail_requests
 from tests.support.ports import closed_address
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 SAVE = "GET /v1/operator/snapshot"
 UNSAVED = Finding("preflight.data-lost", "error", "job db", "It is not saved.", "")

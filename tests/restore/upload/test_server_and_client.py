@@ -82,7 +82,7 @@ def test_nobody_is_sent_to_a_directory_that_the_client_has_deleted(late):
     assert (finding.severity, "shows no data" in finding.message) == ("warning", True)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("in_backup", "new", "purged", "restarted"),
     [
@@ -157,7 +157,7 @@ def test_the_check_is_repeated_once_the_clients_have_changed(silent, probes, is_
     assert clients_out_of_sync.is_outdated(checked, probes) == is_outdated
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 @pytest.mark.skipif(sys.platform != "linux", reason="the commands are for a server, which runs Linux")
 @pytest.mark.parametrize(("has_directory", "calls"), [(True, ["stop", "start"]), (False, [])])
 def test_one_paste_starts_an_empty_server_and_ends_at_its_first_failure(tmp_path, has_directory, calls):

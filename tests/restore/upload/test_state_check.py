@@ -15,7 +15,7 @@ from tests.restore.small_restores import LIVE, OTHER, small_state
 from tests.support import samples
 from tests.support.failed_requests import fail_requests
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 
 def errors_after(small, **options):

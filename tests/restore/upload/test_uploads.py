@@ -21,7 +21,7 @@ from tests.restore.restoring import failing, late
 from tests.restore.small_restores import BACKUP, LIVE, OTHER, small_state
 from tests.support.failed_requests import fail_requests
 
-pytestmark = pytest.mark.essential
+pytestmark = pytest.mark.runs("always")
 
 SAVE = "GET /v1/operator/snapshot"
 DENIED = PermissionDeniedError("The server returned 403.", "x", "", 403, "Permission denied")

@@ -147,7 +147,7 @@ def test_a_run_is_killed_before_and_after_each_write(site, tmp_path):
     assert moment == 2 * 13  # 3 new tokens, 4 deleted ones, the rule, 2 policies, 2 keys, and the token's name
 
 
-@pytest.mark.exhaustive
+@pytest.mark.runs("release")
 def test_the_way_back_is_killed_before_and_after_each_write(site, tmp_path):
     for moment in itertools.count():
         work = tmp_path / str(moment)

@@ -124,7 +124,6 @@ def test_the_summary_names_each_token_that_is_not_back_and_counts_logins(admin):
     assert missing_tokens(run_all(admin)).keys() == missing.keys() - {"daily-0"}
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("baseline", [BASELINE, ""])
 def test_the_summary_names_them_without_the_way_back(admin, baseline):
     admin.save(BASELINE)
@@ -181,7 +180,7 @@ def test_tokens_are_reviewed_only_if_the_leaked_one_may_have_created_them(admin)
     assert to_review(run_all(admin, leaked="demoted")) == ["demoted", "newer"]
 
 
-@pytest.mark.repeats(after=2)
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize("event", ["nothing", "role", "policy", "no role", "no policy", "no token"])
 def test_tokens_are_reviewed_if_the_leaked_one_may_have_had_other_permissions(admin, event):
     put_policy(admin, "nodes", READS_NODES)
@@ -214,7 +213,7 @@ def test_only_a_chosen_baseline_vouches_for_an_earlier_change(admin, baseline):
     assert reviews_newer_token(admin, baseline) == (not baseline)
 
 
-@pytest.mark.repeats(after=2)
+@pytest.mark.runs("ci", cases=2)
 @pytest.mark.parametrize(
     ("rules", "is_reviewed"),
     [
@@ -233,7 +232,6 @@ def test_tokens_are_reviewed_if_the_leaked_one_can_read_a_secret_or_run_somethin
     assert reviews_newer_token(admin) == is_reviewed
 
 
-@pytest.mark.slow
 def test_tokens_are_reviewed_if_a_job_has_a_token_under_a_harmless_name(admin):
     put_policy(admin, "own", READS_JOBS)
     new_secret(admin, "leaked", "own")
@@ -245,7 +243,6 @@ def test_tokens_are_reviewed_if_a_job_has_a_token_under_a_harmless_name(admin):
     assert reviews_newer_token(admin)
 
 
-@pytest.mark.slow
 def test_the_summary_names_the_tokens_that_others_wrote_after_the_lock_out(admin):
     new_secret(admin, "dropped", "ops-read")
     admin.save(BASELINE)
@@ -266,7 +263,6 @@ def test_the_summary_names_the_tokens_that_others_wrote_after_the_lock_out(admin
     assert summary.text.startswith("The lock-out has passed its check.")
 
 
-@pytest.mark.slow
 def test_the_summary_names_tokens_that_were_deleted_earlier_or_only_look_like_logins(admin):
     lifetime = admin.get("/v1/acl/auth-method/ci").value["MaxTokenTTL"]
     put_policy(admin, "saves", SAVES)
@@ -286,7 +282,6 @@ def test_the_summary_names_tokens_that_were_deleted_earlier_or_only_look_like_lo
     assert "cron" not in missing_tokens(run_all(admin))
 
 
-@pytest.mark.slow
 def test_the_runbooks_own_tokens_are_not_missed_but_their_namesakes_are(admin, monkeypatch):
     monkeypatch.setenv("NOMAD_TOKEN", new_secret(admin, "leaked"))
     admin.save(BASELINE)
@@ -302,7 +297,6 @@ def test_the_runbooks_own_tokens_are_not_missed_but_their_namesakes_are(admin, m
     assert "token lock-out" not in states
 
 
-@pytest.mark.slow
 def test_a_policy_that_was_widened_after_its_return_is_not_listed_as_back(admin):
     put_policy(admin, "scaler", FULL, job="none")
     admin.save(BASELINE)
@@ -312,7 +306,6 @@ def test_a_policy_that_was_widened_after_its_return_is_not_listed_as_back(admin)
     assert [row[0] for row in rows_of(verdict, "Changed since")] == ["policy scaler"]
 
 
-@pytest.mark.slow
 def test_nobody_is_told_to_issue_a_token_again_that_had_expired(admin, monkeypatch):
     new_secret(admin, "expired", "ops-read", ExpirationTTL="1m")
     admin.save(BASELINE)
@@ -323,7 +316,6 @@ def test_nobody_is_told_to_issue_a_token_again_that_had_expired(admin, monkeypat
     assert missing_tokens(run_all(admin))["expired"].endswith("It had expired before the lock-out.")
 
 
-@pytest.mark.slow
 def test_a_short_id_accepts_a_binding_rule_unless_it_is_unclear(admin):
     changed = add_rule(admin, "value.a == old")
     admin.save(BASELINE)

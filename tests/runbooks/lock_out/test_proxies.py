@@ -28,7 +28,7 @@ def proxy(cluster):
         yield proxy
 
 
-@pytest.mark.repeats(after=4)
+@pytest.mark.runs("ci", cases=4)
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_lost_rotation_fails_the_lock_out(cluster, proxy, fault):
     run = before_lock_out(proxy.address, cluster.token, "work")
@@ -47,7 +47,7 @@ def test_a_list_that_a_proxy_hides_is_not_empty(cluster, proxy, path):
     assert ROTATE not in proxy.seen
 
 
-@pytest.mark.essential(cases=1)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("fault", ["empty-404", "page-400", "text-400"])
 def test_a_policy_is_not_deleted_because_its_reduction_was_lost(cluster, proxy, fault):
     rules = 'namespace "default" {\npolicy = "write"\nvariables {\npath "a" { capabilities = ["read"] }\n}\n}'
@@ -77,7 +77,7 @@ def test_only_the_release_shows_that_there_is_no_keyring(build, expected):
     assert is_unsupported(client, ServerError("", status=404), KEYRING_SINCE) == expected
 
 
-@pytest.mark.repeats(after=1)
+@pytest.mark.runs("ci", cases=1)
 @pytest.mark.nomad
 @pytest.mark.usefixtures("operator", "each_release")
 def test_the_next_run_rotates_the_key(tmp_path, monkeypatch):

@@ -67,7 +67,7 @@ def test_a_wrong_type_or_a_missing_id_is_a_cluster_error(request_with, path, val
     assert "s3cret" not in str(raised.value)
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_an_incomplete_key_is_neither_deleted_nor_taken_for_inactive():
     keys = [{"KeyID": "k", "State": None}, {"State": "prepublished"}, {"KeyID": "next", "State": "prepublished"}]
     assert prepublished_keys(responding({"/v1/operator/keyring/keys": keys})) == ["next"]
@@ -94,7 +94,7 @@ def test_nil_and_invalid_text_in_a_record_stop_nothing():
         assert AclObject(TOKENS, ("a",), record, state).name == "\ufffd"
 
 
-@pytest.mark.essential
+@pytest.mark.runs("always")
 def test_it_needs_only_the_accessors_of_the_tokens_but_never_trusts_an_empty_list(monkeypatch):
     answer_with(monkeypatch, obey)
     with snapkit.serve(THURSDAY) as cluster:
