@@ -64,19 +64,28 @@ def rule_tables() -> str:
     return "\n".join(lines) + "\n"
 
 
-def python_names() -> str:
-    """Return the index of the Python reference."""
+def python_reference() -> str:
+    """Return the entries of the Python reference."""
     sys.path.append(str(DOCS.parent))
-    from docs.python_reference import python_index
+    from docs.python_reference import python_entries
 
-    return python_index()
+    return python_entries()
+
+
+def command_reference() -> str:
+    """Return the arguments and options of each command."""
+    sys.path.append(str(DOCS.parent))
+    from docs.command_reference import command_entries
+
+    return command_entries()
 
 
 #: For each page, the function that returns what follows the line with `MARK`.
 PAGES: dict[str, Callable[[], str]] = {
     "reference/checks.md": partial(check_tables, "snapkit.checks"),
+    "reference/options.md": command_reference,
     "reference/preflight.md": partial(check_tables, "snapkit.restore"),
-    "reference/python.md": python_names,
+    "reference/python.md": python_reference,
     "reference/triage-rules.md": rule_tables,
 }
 

@@ -1,7 +1,4 @@
-"""Renders the names in `python_names.py` as Markdown, from their signatures and docstrings.
-
-The repository has only the index. The HTML manual has the entries, under the same headings.
-"""
+"""Renders the names in `python_names.py` as Markdown, from their signatures and docstrings."""
 
 from __future__ import annotations
 
@@ -10,7 +7,7 @@ import inspect
 import re
 import sys
 import textwrap
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cache, cached_property
 from pkgutil import resolve_name
 from typing import Any
@@ -21,14 +18,18 @@ WIDTH = 88  # columns of a signature
 LISTS = {"Args": "Parameters", "Raises": "Raises"}  # a docstring's section -> its title
 
 
-def python_index() -> str:
-    """Return the contents, and the first paragraph on each name."""
-    return _page(lambda path: _summary(resolve_name(path)))
-
-
 def python_entries() -> str:
     """Return the contents, and the entry of each name."""
-    return _page(entry)
+    contents = ["| task | names in `snapkit` |", "| --- | --- |"]
+    blocks = []
+    for heading, modules in SECTIONS.items():
+        paths = list(_paths_in(modules))
+        contents.append(f"| {heading} | {', '.join(_link(path) for path in paths if path.count('.') == 1)} |")
+        blocks.append(f"## {heading}")
+        for path in paths:
+            anchor = f'<a id="{_anchor(path)}"></a>'  # JupyterLab derives another anchor from the heading.
+            blocks += [anchor, f"### {path}", entry(path)]
+    return "\n" + "\n\n".join(["\n".join(contents), *blocks]) + "\n"
 
 
 def entry(path: str) -> str:
@@ -38,19 +39,6 @@ def entry(path: str) -> str:
     if inspect.isclass(value):
         return "\n\n".join(_class_blocks(name, value))
     return "\n\n".join([_code(_signature(name, value)), *_description(value)])
-
-
-def _page(text_of: Callable[[str], str]) -> str:
-    contents = ["| task | names in `snapkit` |", "| --- | --- |"]
-    blocks = []
-    for heading, modules in SECTIONS.items():
-        paths = list(_paths_in(modules))
-        contents.append(f"| {heading} | {', '.join(_link(path) for path in paths if path.count('.') == 1)} |")
-        blocks.append(f"## {heading}")
-        for path in paths:
-            anchor = f'<a id="{_anchor(path)}"></a>'  # JupyterLab derives another anchor from the heading.
-            blocks += [anchor, f"### {path}", text_of(path)]
-    return "\n" + "\n\n".join(["\n".join(contents), *blocks]) + "\n"
 
 
 def _paths_in(modules: dict[str, str]) -> Iterator[str]:

@@ -32,10 +32,9 @@ WITH_JSON = (
 
 
 def shown_words():
-    """Return the words in the code of the user docs, with the entries that only the HTML manual has."""
+    """Return the words in the code of the user docs."""
     pages = [ROOT / "README.md", *(page for page in ROOT.glob("docs/**/*.md") if page.stem not in NOT_FOR_USERS)]
-    texts = [*(page.read_text(encoding="utf-8") for page in pages), *map(entry, documented_names())]
-    return words_in_code("\n".join(texts))
+    return words_in_code("\n".join(page.read_text(encoding="utf-8") for page in pages))
 
 
 def words_in_code(text):
