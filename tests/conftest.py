@@ -22,7 +22,15 @@ from tests.support import agents
 
 # pytest shows the values of a failed assertion only in test modules, and in these.
 pytest.register_assert_rewrite(
-    "tests.restore.nomad_api", "tests.support.html_tables", "tests.support.html_tags", "tests.support.odd_input"
+    "tests.client.snapshot_endpoint",
+    "tests.investigate.fleet.bucket_contract",
+    "tests.investigate.fleet.prefix_contract",
+    "tests.jupyter.recover_rows",
+    "tests.restore.nomad_api",
+    "tests.restore.whole_restores",
+    "tests.support.html_tables",
+    "tests.support.html_tags",
+    "tests.support.odd_input",
 )
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -122,11 +130,10 @@ def public_path() -> Iterator[Path]:
         yield Path(name)
 
 
-@pytest.fixture(autouse=True)
-def _nomad_bin(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let snapkit find the same Nomad binary as the test agents."""
-    if request.node.get_closest_marker("nomad"):
-        monkeypatch.setenv("NOMAD_BIN", agents.binary())
+@pytest.fixture
+def nomad_bin(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let snapkit find the same Nomad binary as the test agents. Skip the test if there is none."""
+    monkeypatch.setenv("NOMAD_BIN", agents.binary())
 
 
 @pytest.fixture(params=agents.RELEASES)

@@ -167,7 +167,7 @@ def confirm(view: Locator, label: str) -> None:
     view.get_by_label(label).fill(prefix)
 
 
-@pytest.mark.nomad
+@pytest.mark.usefixtures("nomad_bin")
 @needs_root
 def test_recover_writes_the_version_of_its_row_into_the_cluster(
     lab: Lab, browser, client: Client, connect: str, tmp_path: Path
@@ -215,7 +215,7 @@ def interrupt(*_: object) -> None:
     raise KeyboardInterrupt
 
 
-@pytest.mark.nomad
+@pytest.mark.usefixtures("nomad_bin")
 @needs_root
 def test_a_double_click_in_the_wizard_runs_each_step_once(
     lab: Lab, browser, server: RealServer, client: Client, connect: str, tmp_path: Path

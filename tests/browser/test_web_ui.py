@@ -254,7 +254,7 @@ def test_a_notebook_switches_between_days(web_ui: None, lab: Lab, browser: Any) 
         lab.errors.clear()  # the browser notes each answer 404
 
 
-@pytest.mark.nomad
+@pytest.mark.usefixtures("nomad_bin")
 def test_the_state_before_and_after_a_write_can_be_chosen(browser: Any, web_ui: None) -> None:
     with snapkit.serve(DATA / "who-did-it" / "server") as served:
         page = browser.new_context(viewport={"width": 1280, "height": 900}).new_page()

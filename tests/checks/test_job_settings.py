@@ -16,7 +16,7 @@ def template(text):
     return {"Tasks": [{"Templates": [{"EmbeddedTmpl": text}]}]}
 
 
-#: test_rejected_jobs.py has the other settings that servers reject. HCL1 is no setting of a group.
+#: job_examples.py has the other settings that servers reject. HCL1 is no setting of a group.
 SETTINGS = [
     each for each in RETIRED if "reschedule" in each.name or (each.effect != REJECTED and "HCL1" not in each.name)
 ]

@@ -39,7 +39,6 @@ def processes_in(cgroups):
     return found
 
 
-@pytest.mark.nomad
 def test_nodes_differ_and_a_port_is_given_out_once(tmp_path):
     network = Path("/proc/thread-self/ns/net").readlink()
     with container_cluster(tmp_path) as cluster:
@@ -64,7 +63,6 @@ def test_nodes_differ_and_a_port_is_given_out_once(tmp_path):
     assert Path("/proc/thread-self/ns/net").readlink() == network
 
 
-@pytest.mark.nomad
 @pytest.mark.parametrize("ending", [signal.SIGINT, signal.SIGKILL], ids=lambda ending: ending.name)
 def test_an_interrupted_test_leaves_nothing(tmp_path, ending):
     if reason := module.obstacle():

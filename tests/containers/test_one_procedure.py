@@ -13,8 +13,6 @@ from tests.containers.jobs import Job
 from tests.containers.world import observe
 from tests.runbooks.running import run_cells
 
-pytestmark = pytest.mark.nomad
-
 KEPT = Job("kept", "exec")
 RELEASED = Job("released", check=True)
 #: It has a node to itself, whose client nothing but snapkit wakes.

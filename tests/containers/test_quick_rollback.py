@@ -9,7 +9,7 @@ from tests.containers.scenario import release
 from tests.containers.witness import Witness
 from tests.containers.world import all_tasks, observe
 
-pytestmark = [pytest.mark.runs("release"), pytest.mark.nomad]
+pytestmark = pytest.mark.runs("release")
 
 KEPT = Job("kept")
 WEB = Job("web", count=2, kill_timeout=45)

@@ -10,8 +10,6 @@ from tests.containers.scenario import WORKERS, desired, release
 from tests.containers.witness import Witness
 from tests.containers.world import all_tasks, observe
 
-pytestmark = pytest.mark.nomad
-
 KEPT = Job("kept-sticky", "raw_exec", sticky=True)
 #: Static ports are left to the busy day, because their steps take another round of restarts.
 RELEASED = (Job("agent", "raw_exec", "system"), Job("db", sticky=True, migrate=False, node="node-c"))

@@ -7,8 +7,6 @@ import pytest
 
 from tests.containers.recovery import recover
 
-pytestmark = pytest.mark.nomad
-
 
 @pytest.mark.runs("ci", cases=1)
 @pytest.mark.parametrize(

@@ -16,6 +16,7 @@ from tests.restore.mock_cluster import MockCluster, SimulatedDatetime, simulate_
 from tests.restore.recovery import Recovery
 from tests.restore.restoring import FRIDAY, Runs, close_shared, serving
 from tests.restore.small_restores import LIVE, SmallRuns, upload_only
+from tests.restore.whole_restores import killed  # noqa: F401
 
 
 @pytest.fixture(autouse=True, scope="module")

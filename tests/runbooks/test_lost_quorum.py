@@ -1,4 +1,4 @@
-"""The decisions of lost-quorum, with the responses of servers mocked. test_real.py has real ones."""
+"""The decisions of lost-quorum, with the responses of servers mocked. `tests/real/runbooks` has real ones."""
 
 from contextlib import nullcontext
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from pathlib import Path
 
 import pytest
@@ -12,15 +11,12 @@ import snapkit
 from snapkit import Client
 from snapkit.emulator.cluster import Faults
 from snapkit.runbooks.verdict import StepFailedError
-from tests._internal.raftlog.disks import DAMAGES, damaged_disk, states, unpacked
+from tests._internal.raftlog.disks import DAMAGES, damaged_disk, unpacked
 from tests.cli import run as run_command
 from tests.conftest import path_of
-from tests.runbooks.running import papermill, run_cells
-from tests.support.agents import agent, installed, until
+from tests.runbooks.running import run_cells
 from tests.support.ports import closed_address
-from tests.support.shells import paste
 
-NO_CLIENTS = "  - These jobs do not run, or not yet"  # the task that is left to a server without clients
 NAME = "server-will-not-start"
 
 
@@ -150,45 +146,6 @@ def test_a_backup_that_is_newer_than_the_disk_is_rescued_instead(tmp_path: Path)
     assert "is newer" in repr(run.check_directory())
     run.check_others()
     assert "the state at entry 170" in run.rescue().text
-
-
-@pytest.mark.runs("ci", cases=1)
-@pytest.mark.nomad
-@pytest.mark.filterwarnings("ignore:.*Newer writes can't be counted")  # The test has damaged the log.
-@pytest.mark.parametrize(
-    ("release", "damage", "variable", "jobs"),
-    [("1.11.3", "freelist", "three", 44), ("1.7.7", "newest-leaf", "two", 15)],
-)
-def test_the_runbook_leads_from_a_panic_to_a_running_server(
-    release: str, damage: str, variable: str, jobs: int, tmp_path: Path
-) -> None:
-    disk, nomad = damaged_disk(release, damage, tmp_path / "disk"), installed(release)
-    with snapkit.open(states(disk)[-1]) as state:
-        (token,) = (each["SecretID"] for each in state.objects("acl_tokens", reveal=True))
-    with agent(tmp_path, "disk", nomad=nomad, server={"enabled": True, "bootstrap_expect": 1}) as server:
-        until(lambda: server.process.poll() is not None)
-        before = files_of(disk / "server" / "raft")  # Nomad can write its term before it panics.
-        message = re.search(r"^panic: .*", server.config.with_suffix(".log").read_text(), re.MULTILINE)[0]
-        environment = {"NOMAD_BIN": nomad, "NOMAD_TOKEN": token}
-        parameters = {"data_dir": disk, "address": server.address, "work": tmp_path / "work", "message": message}
-        first = papermill(NAME, tmp_path, environment, **parameters, confirm=cluster_id(disk), timeout=0)
-        assert "of the log's database is damaged" in first.text
-        assert "unknown whether there is a leader" in first.text, first.text
-        paste(re.search(r"(?ms)^ +ls .*?chown [^\n]*", first.text)[0], check=True)
-        server.start()
-        second = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
-        assert (second.status, NO_CLIENTS in second.text) == (1, True), second.text
-        assert f"The cluster has a leader and {jobs} jobs. It has the rescued state." in second.text
-        assert "is a voter" in second.text
-        client = Client(server.address, token=token)
-        assert len(client.get("/v1/jobs").value) == jobs
-        assert client.get("/v1/var/app/db").value["Items"] == {"password": variable}
-        parameters |= {"data_dir": damaged_disk(release, damage, tmp_path / "copy"), "confirm": cluster_id(disk)}
-        on_a_copy = papermill(NAME, tmp_path, environment, **parameters, timeout=90)
-        assert (on_a_copy.status, NO_CLIENTS in on_a_copy.text) == (1, True), on_a_copy.text
-        assert "No directory was written, because this server is running again." in on_a_copy.text
-    assert token not in first.file + second.file
-    assert files_of(disk / "server.damaged" / "raft") == before
 
 
 @pytest.mark.runs("always")

@@ -1,4 +1,4 @@
-"""Starts real Nomad agents on loopback, for tests marked `nomad`."""
+"""Starts real Nomad agents on loopback, for the tests in `tests/real/`."""
 
 from __future__ import annotations
 

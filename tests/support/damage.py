@@ -1,7 +1,7 @@
 """A catalogue of damaged archives, built from real ones, with the finding that `verify` must report for each.
 
 `oracles/verdicts.json` records what a Nomad 2.0.5 server did when it had to restore each of them.
-`client/test_verdicts.py` writes that file.
+`real/client/test_verdicts.py` writes that file.
 """
 
 from __future__ import annotations
@@ -1050,6 +1050,6 @@ VERDICTS: Mapping[str, dict[str, Any]] = json.loads((ORACLES / "verdicts.json").
 def verdict_of(name: str) -> dict[str, Any]:
     """Return what a real server did with a damaged archive. Skip the test if nobody recorded it yet."""
     if name not in VERDICTS:
-        record = "SNAPKIT_VERDICTS=record NOMAD_BIN=<Nomad 2.0.5> pytest tests/client/test_verdicts.py"
+        record = "SNAPKIT_VERDICTS=record NOMAD_BIN=<Nomad 2.0.5> pytest tests/real/client/test_verdicts.py"
         pytest.skip(f"No server's verdict on {name!r} is recorded. `{record}` records it.")
     return VERDICTS[name]

@@ -58,8 +58,6 @@ def when(item, case):
     if len(marker.args) != 1 or marker.args[0] not in RUNS or marker.kwargs.keys() - {"cases"}:
         raise pytest.UsageError(f"{item.nodeid}: the marker runs takes one of {RUNS}, and optionally cases=NUMBER")
     is_further_case = case > marker.kwargs.get("cases", math.inf)
-    if marker.args[0] == "always" and item.get_closest_marker("nomad"):
-        return "ci"
     return RUNS[min(RUNS.index(marker.args[0]) + is_further_case, len(RUNS) - 1)]
 
 

@@ -2,7 +2,6 @@
 
 import builtins
 import os
-from contextlib import closing
 from unittest import mock
 
 import nbformat
@@ -16,7 +15,6 @@ from snapkit.runbooks.verdict import Code
 from snapkit.training.game_day.instructions import Round
 from snapkit.training.real_cluster_guard import NO_CLUSTER
 from tests.cli import run
-from tests.support.agents import RELEASES, installed, until
 from tests.support.shells import paste
 
 NAMES = ("NOMAD_TOKEN", "NOMAD_REGION", "NOMAD_NAMESPACE", "NOMAD_HTTP_AUTH", "SNAPKIT_TOKEN_AFTER")
@@ -83,21 +81,6 @@ def test_a_script_keeps_its_environment_and_a_terminal_gets_a_new_one(capsys):
     assert "production" not in paste(f"{capsys.readouterr().out}printenv {' '.join(REAL)}", env=os.environ).stdout
 
 
-@pytest.mark.nomad
-def test_the_kernel_gets_the_token_of_the_restored_cluster(in_cell):
-    cluster = PracticeCluster(installed(RELEASES[0]), servers=1, clients=1)
-    with closing(cluster):
-        cluster.start()
-        token = cluster.token
-        cluster.cause("total-loss")
-        cluster.start_new_servers()
-        assert os.environ["NOMAD_TOKEN"] != token
-        Client.from_env().restore(cluster.backups / "last-night.snap")
-        until(lambda: cluster.token == token)
-        cluster.restart_clients()
-        assert os.environ["NOMAD_TOKEN"] == token
-
-
 def test_the_game_day_leaves_the_cluster_but_a_with_block_does_not(in_cell, tmp_path):
     with pytest.raises(SnapshotError), PracticeCluster(tmp_path / "missing"):
         pass
@@ -125,17 +108,3 @@ def test_the_commands_of_a_copy_have_no_region_or_namespace(tmp_path):
     nomad = "nomad() { sh -c 'echo \"<$NOMAD_ADDR$NOMAD_REGION$NOMAD_NAMESPACE>\"'; }"
     for command in (shown.text.split("`")[1], block.text, f"{setup.text}; nomad", f"{sentence.split('`')[1]}; nomad"):
         assert f"<{PRACTICE}>" in paste(f"{nomad}\n{command}", env=os.environ).stdout
-
-
-@pytest.mark.nomad
-def test_nomad_reaches_the_game_day_from_a_cell_and_after_the_export_line(in_cell):
-    os.environ["NOMAD_TLS_SERVER_NAME"] = "server.production.nomad"
-    terminal = dict(os.environ)
-    cluster = PracticeCluster(servers=1, clients=1, tls=True)
-    try:
-        export = cluster.start().details[3].text
-        assert "logs" in paste(f"{export}\nnomad job status", env=terminal, check=True).stdout
-        assert "logs" in paste('"$NOMAD_BIN" job status', env=os.environ, check=True).stdout
-    finally:
-        cluster.close()
-    assert settings() == NO_CLUSTER

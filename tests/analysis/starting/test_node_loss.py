@@ -1,4 +1,4 @@
-"""What keeps a service from moving if its only node fails. `test_node_loss_real.py` asks Nomad."""
+"""What keeps a service from moving if its only node fails. Its namesake in `tests/real/` asks Nomad."""
 
 from __future__ import annotations
 

@@ -3,19 +3,14 @@
 from __future__ import annotations
 
 import logging
-import os
-import subprocess
 import uuid
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 import fsspec
 import pytest
-import requests
 
 from snapkit.investigate.fleet.inventory import Inventory
-from tests.support.agents import installed, until
-from tests.support.ports import free_port
 
 KEY_ID, SECRET = "AKIACANARYCANARY", "hunter2/canary+secret"
 
@@ -108,43 +103,11 @@ def s3(_s3: Storage, monkeypatch: pytest.MonkeyPatch, tmp_path: object) -> Stora
     return _s3
 
 
-@pytest.fixture(scope="module")
-def minio(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Storage]:
-    import boto3
-
-    program, folder, address = installed("minio", "minio"), tmp_path_factory.mktemp("minio"), f"127.0.0.1:{free_port()}"
-    variables = {
-        "MINIO_ROOT_USER": KEY_ID,
-        "MINIO_ROOT_PASSWORD": SECRET,
-        "MINIO_UPDATE": "off",
-        "MINIO_BROWSER": "off",
-    }
-    variables |= {"HOME": str(folder), "PATH": os.environ["PATH"]}
-
-    def is_ready() -> bool:
-        try:
-            return requests.get(f"http://{address}/minio/health/cluster", timeout=5).ok
-        except requests.RequestException:
-            return False
-
-    command = [program, "server", "--quiet", "--address", address, str(folder / "disk")]
-    with subprocess.Popen(command, env=variables, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
-        try:
-            until(is_ready)
-            keys = {"aws_access_key_id": KEY_ID, "aws_secret_access_key": SECRET, "region_name": "us-east-1"}
-            client = boto3.client("s3", endpoint_url=f"http://{address}", **keys)
-            yield Storage(f"http://{address}", client)
-            client.close()
-        finally:
-            process.kill()
-
-
-@pytest.fixture(params=["s3", pytest.param("minio", marks=pytest.mark.nomad)])
-def storage(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Storage:
-    found: Storage = request.getfixturevalue(request.param)
-    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
-    monkeypatch.setitem(fsspec.config.conf, "s3", found.options)
-    return found
+@pytest.fixture
+def storage(s3: Storage, monkeypatch: pytest.MonkeyPatch) -> Storage:
+    """Make this server the default of fsspec."""
+    monkeypatch.setitem(fsspec.config.conf, "s3", s3.options)
+    return s3
 
 
 def new_bucket(storage: Storage) -> str:

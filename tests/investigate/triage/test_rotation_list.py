@@ -1,7 +1,5 @@
 """The rotation list: the ACL objects that were written in a period, and then the probable secrets."""
 
-import re
-
 import pytest
 
 import snapkit
@@ -9,10 +7,7 @@ from snapkit.analysis.access.job_fields import JobFields
 from snapkit.analysis.access.rotation import delete_command
 from snapkit.analysis.access.secret_history import SecretHistory
 from tests.conftest import DATA, path_of
-from tests.histories.operations import PUBLIC_KEY
 from tests.investigate.triage.builders import env, gone, job, policy, put, role, snapshots, template, token, variable
-from tests.runbooks.running import shell
-from tests.support.agents import binary, bootstrap, servers, wait_for_key
 
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday")]
 
@@ -138,51 +133,3 @@ def test_a_job_is_decoded_once_although_its_status_and_the_order_of_its_maps_dif
             added = [fields.add(*version) for version in SecretHistory([snapshot], None).records("jobs")]
             counts.append(added.count(("default", "web")))
     assert counts == [1, 0, 1]
-
-
-@pytest.mark.runs("ci", cases=1)
-@pytest.mark.nomad
-def test_the_commands_work_on_a_real_server(tmp_path, each_release):
-    with servers(tmp_path, 1) as (server,):
-        secret = bootstrap(server.address)
-        client = snapkit.Client(server.address, token=secret)
-        wait_for_key(server.address, secret)
-        before = client.save(tmp_path / "before.snap").path
-        client.put("/v1/acl/policy/-wide", {"Name": "-wide", "Rules": 'node { policy = "write" }'})
-        client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "-wide"}]})
-        client.put("/v1/acl/token", {"Name": "ci-deploy", "Type": "management"})
-        after = client.save(tmp_path / "after.snap").path
-        client.put("/v1/acl/token", {"Name": "newer than the evidence", "Type": "management"})
-        commands = "\n".join(snapkit.rotation_list(before, after)["Command"])
-        shell(commands, tmp_path, binary(), NOMAD_ADDR=server.address, NOMAD_TOKEN=secret)
-        saved = tmp_path / "incident-token.txt"
-        assert saved.stat().st_mode & 0o077 == 0
-        responder = client.with_token(re.findall(r"Secret ID += (\S+)", saved.read_text())[-1])
-        assert [each["Name"] for each in responder.get("/v1/acl/tokens").value] == ["incident-2"]
-        assert len(responder.get("/v1/operator/keyring/keys").value) == 2
-        assert len(responder.get("/v1/acl/policies").value) == len(responder.get("/v1/acl/roles").value) == 1
-
-
-@pytest.mark.nomad
-def test_every_way_back_in_is_listed_on_a_real_server(tmp_path):
-    with servers(tmp_path, 1) as (server,):
-        client = snapkit.Client(server.address, token=bootstrap(server.address))
-        for name in ("old", "widened"):
-            client.put(f"/v1/acl/policy/{name}", {"Name": name, "Rules": 'node { policy = "read" }'})
-        before = client.save(tmp_path / "before.snap").path
-        client.put("/v1/acl/token", {"Name": "ci-deploy", "Type": "management"})
-        client.put("/v1/acl/policy/widened", {"Name": "widened", "Rules": 'operator { policy = "write" }'})
-        client.put("/v1/acl/role", {"Name": "ops", "Policies": [{"Name": "widened"}]})
-        method = {"Name": "sso", "Type": "JWT", "TokenLocality": "local", "MaxTokenTTL": "1h"}
-        client.put("/v1/acl/auth-method", method | {"Config": {"JWTValidationPubKeys": [PUBLIC_KEY]}})
-        client.put("/v1/acl/binding-rule", {"AuthMethod": "sso", "BindType": "management"})
-        after = client.save(tmp_path / "after.snap").path
-    review = rows(snapkit.rotation_list(before, after), "review", "Kind", "Why", "What")
-    assert [row[:2] for row in review] == [
-        ("token", "created"),
-        ("auth method", "created"),
-        ("binding rule", "created"),
-        ("policy", "changed"),
-        ("role", "created"),
-    ]
-    assert review[2][2] == "logins with sso get management access"

@@ -5,7 +5,6 @@ import html
 import json
 import re
 import shutil
-import warnings
 from pathlib import Path
 
 import pytest
@@ -16,13 +15,14 @@ from snapkit.restore.objects.recovery_result import Origin, Recovery, Step
 from snapkit.runbooks.verdict import StepFailedError
 from tests.cli import run
 from tests.conftest import ROOT, path_of
-from tests.jupyter.controls import control, select, text_of
 from tests.restore.accidents import ACCIDENTS, RELEASES, STAGING, live, night
-from tests.support import agents
+from tests.restore.objects.recovery_front_ends import (
+    FRONT_ENDS,
+    malicious,
+    purged,
+)
 
 pytestmark = pytest.mark.filterwarnings("ignore::snapkit._internal.source_notes.SeriesWarning")
-
-OTHER = "preflight.other-cluster"
 
 
 @pytest.fixture(autouse=True)
@@ -30,29 +30,6 @@ def _at_home(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("HOME", str(tmp_path))
     Path("backups").mkdir()
-
-
-def register(client, release, command="/bin/true", **group):
-    task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", command]}}
-    groups = [{"Name": "g", "Tasks": [task], **group}]
-    job = {"ID": "app", "Datacenters": ["dc1"], "Meta": {"release": release}, "TaskGroups": groups}
-    client.put("/v1/jobs", {"Job": job})
-
-
-# Each accident saves some backups, whose names are not in the order of time, and returns the job.
-
-
-def purged(client, monkeypatch, command="/bin/true"):
-    for name in ("c", "a"):
-        register(client, name, command)
-        client.save(f"backups/{name}.snap")
-    client.delete("/v1/job/app", purge="true")
-    client.save("backups/b.snap")
-    return "default", "app"
-
-
-def malicious(client, monkeypatch):
-    return purged(client, monkeypatch, "xmrig -o stratum+tcp://pool.example.com:3333")
 
 
 def of_another_cluster(client, monkeypatch):
@@ -69,52 +46,6 @@ def sticky(client, monkeypatch):
         if name:
             client.save(f"backups/{name}.snap")
     return "shop", "web"
-
-
-def cluster_id(client):
-    with client.snapshot() as state:
-        return (state.meta.cluster_id or "")[:8]
-
-
-# Each front end recovers the job, adds what it has displayed to `shown`, and returns the file that it names.
-
-
-def by_command(client, job, shown, monkeypatch):
-    monkeypatch.setattr("snapkit.cli.commands.recover.note", lambda *lines, **_: shown.extend(lines))
-    arguments = "--overwrite", "--accept", OTHER, "--confirm", client.address, "--json"
-    return json.loads(run("recover", "backups", "/".join(["jobs", *job]), *arguments).out)["Source"]
-
-
-def by_python(client, job, shown, monkeypatch):
-    with warnings.catch_warnings(action="always"):
-        warnings.showwarning = lambda message, *_: shown.append(str(message))
-        return snapkit.recover(client, "backups/", [("jobs", *job)], overwrite=True, accept=[OTHER]).source
-
-
-def by_runbook(client, job, shown, monkeypatch):
-    objects = ["/".join(["jobs", *job])]
-    runbook = snapkit.RecoverObjects(address=client.address, backup="backups", confirm=cluster_id(client), timeout=0)
-    runbook.connect(), runbook.choose_backup(objects), runbook.list_missing(objects)
-    shown.extend(detail for detail in runbook.plan(objects, True, OTHER).details if isinstance(detail, str))
-    runbook.recover()
-    return runbook.chosen.name
-
-
-def by_button(client, job, shown, monkeypatch):
-    pytest.importorskip("ipywidgets")
-    browser = snapkit.browse(*Path("backups").iterdir(), client)
-    browser.view.value = "actions"
-    rows = [row for row, about in enumerate(browser._rows.objects) if about == ("jobs", job)]
-    select(browser, max(rows, key=lambda row: browser._rows.action(row).between))
-    browser._recover_button.click()
-    form = browser.object
-    shown.append(text_of(form))
-    control(form, "To write").value = cluster_id(client)
-    control(form, "Recover").click()
-    return re.search(r"from (\S+) \(taken", shown[0])[1]
-
-
-FRONT_ENDS = [by_button, by_command, by_python, by_runbook]  # The button needs the first purge as its last row.
 
 
 @pytest.mark.parametrize("front_end", FRONT_ENDS)
@@ -141,23 +72,6 @@ def test_each_front_end_chooses_the_same_backup_and_shows_its_cautions_first(fro
     assert [text.count(caution) for caution in preview.cautions] == [1] * len(words)
     assert all(caution in html.unescape(preview._repr_html_()) for caution in preview.cautions)
     assert after.steps["Action"].tolist() == ["same"]
-
-
-@pytest.mark.nomad
-def test_each_front_end_gets_a_job_back_from_a_directory_on_real_nomad(tmp_path, monkeypatch):
-    with agents.servers(tmp_path, 1, nomad=agents.installed("1.11.3")) as (server,):
-        token = agents.bootstrap(server.address)
-        agents.wait_for_key(server.address, token)
-        monkeypatch.setenv("NOMAD_ADDR", server.address)
-        monkeypatch.setenv("NOMAD_TOKEN", token)
-        client = snapkit.Client.from_env()
-        agents.until(lambda: cluster_id(client))
-        job = malicious(client, monkeypatch)
-        for front_end in FRONT_ENDS:
-            shown = []
-            assert Path(front_end(client, job, shown, monkeypatch)).name == "a.snap"
-            assert (client.get("/v1/job/app").value["Meta"], "MALICIOUS" in str(shown)) == ({"release": "a"}, True)
-            client.delete("/v1/job/app", purge="true")
 
 
 @pytest.mark.runs("always")

@@ -1,6 +1,6 @@
 """The outcome for machines that are server and client, on a mock.
 
-`tests/restore/test_one_machine_real.py` has a real one.
+`tests/real/restore/test_one_machine.py` has a real one.
 """
 
 import sys

@@ -5,11 +5,9 @@ import pytest
 import snapkit
 from snapkit.client.cluster_errors import ServerError
 from snapkit.runbooks.steps.lost_token.old_releases import KEYRING_SINCE, is_unsupported
-from snapkit.runbooks.steps.lost_token.old_root_keys import live_keys
 from tests.restore.restoring import FRIDAY, client_of
 from tests.runbooks.lock_out.responder import answer_with, before_lock_out, new_secret, obey, put_policy, token_names
 from tests.runbooks.responses import responding
-from tests.support.agents import bootstrap, servers, wait_for_key
 from tests.support.proxy import FAULTS, proxy_to
 
 ROTATE = "PUT /v1/operator/keyring/rotate"
@@ -75,25 +73,6 @@ def test_a_token_is_deleted_only_if_nomad_says_so(cluster, proxy):
 def test_only_the_release_shows_that_there_is_no_keyring(build, expected):
     client = responding({"/v1/agent/members": {"Members": [{"Status": "alive", "Tags": {"build": build}}]}})
     assert is_unsupported(client, ServerError("", status=404), KEYRING_SINCE) == expected
-
-
-@pytest.mark.runs("ci", cases=1)
-@pytest.mark.nomad
-@pytest.mark.usefixtures("operator", "each_release")
-def test_the_next_run_rotates_the_key(tmp_path, monkeypatch):
-    answer_with(monkeypatch, obey)
-    with servers(tmp_path, 1) as (server,), proxy_to(server.address) as proxy:
-        secret = bootstrap(server.address)
-        wait_for_key(server.address, secret)
-        run = before_lock_out(proxy.address, secret, "work")
-        (leaked,) = live_keys(run.client)
-        proxy.lose(ROTATE, "empty-404")
-        with pytest.raises(snapkit.SnapshotError, match="HALF DONE"):
-            run.lock_out()
-        run = before_lock_out(proxy.address, secret, "work")
-        run.lock_out()
-        (active,) = [key for key in live_keys(run.client) if key.is_active]
-        assert active.KeyID != leaked.KeyID
 
 
 @pytest.mark.parametrize("is_served", [True, False])

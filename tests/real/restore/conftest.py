@@ -1,0 +1,1 @@
+from tests.restore.conftest import _closing, friday, killed  # noqa: F401

@@ -1,0 +1,1 @@
+from tests.runbooks.conftest import operator  # noqa: F401
