@@ -28,7 +28,10 @@ def with_links(text: str, directory: str) -> str:
 
 @advice_for("command")
 def check_tables(package: str) -> str:
-    """Return a heading and a table for each section in the `checks.toml` of a package."""
+    """Return a heading and a table for each section in the `checks.toml` of a package.
+
+    The key `manual` replaces the advice of a check whose findings choose their own.
+    """
     text = files(package).joinpath("checks.toml").read_text(encoding="utf-8")
     checks = read_checks(package)
     lines = []
@@ -37,7 +40,7 @@ def check_tables(package: str) -> str:
         lines += ["", f"## {section['heading']}", ""]
         lines += ["| ID | severity | finding | what to do |", "| --- | --- | --- | --- |"]
         for check in section["check"]:
-            advice = with_links(checks[check["id"]].advice, "../")
+            advice = check.get("manual") or with_links(checks[check["id"]].advice, "../")
             first_id = first_ids.setdefault(advice, check["id"])
             if first_id != check["id"] and len(advice) > MAX_REPEATED:
                 advice = f"See `{first_id}`."
