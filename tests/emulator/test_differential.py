@@ -1,7 +1,7 @@
 """Lists, objects, filters and errors equal those of a real 2.0.5 server that restored the same archive.
 
-With `SNAPKIT_VERDICTS=record`, its namesake in `tests/real/` records the answers of NOMAD_BIN. Both servers get Friday's
-state with a paused scheduler and a disabled periodic job, so that nothing changes by itself.
+With `SNAPKIT_VERDICTS=record`, its namesake in `tests/real/` records the answers of NOMAD_BIN. Both servers get
+Friday's state with a paused scheduler and a disabled periodic job, so that nothing changes by itself.
 """
 
 from __future__ import annotations

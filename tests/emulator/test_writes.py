@@ -1,7 +1,7 @@
 """Writes to the embedded server have the same effects as writes to a real one.
 
-With `SNAPKIT_VERDICTS=record`, its namesake in `tests/real/` records the results of NOMAD_BIN (2.0.5: others differ). Both
-servers start with Friday's state and a paused scheduler, because the embedded server has none.
+With `SNAPKIT_VERDICTS=record`, its namesake in `tests/real/` records the results of NOMAD_BIN (2.0.5: others differ).
+Both servers start with Friday's state and a paused scheduler, because the embedded server has none.
 """
 
 from __future__ import annotations
