@@ -131,7 +131,8 @@ class Column:
         """Return for each value whether its text contains a word, ignoring case, or whether it masks that word."""
         if self.kind == "object":  # converting all values at once can use too much memory
             return np.array([self._has_word(value, word) for value in self.series], dtype=bool)
-        return np.asarray(self._strings.str.contains(self._normalize_word(word), case=False, regex=False), dtype=bool)
+        strings = self._strings.rename(None)  # Under its own name, a column of IDs would refuse other words.
+        return np.asarray(strings.str.contains(self._normalize_word(word), case=False, regex=False), dtype=bool)
 
     def _has_word(self, value: Any, word: str) -> bool:
         text = text_of(value) if names_mask(word) else _without_mask_digits(value)

@@ -21,6 +21,7 @@ class Layout:
     secondary: Columns = ()  # those that come next
     hint: str = ""  # a sentence for the reader
     empty_hint: str = ""  # the same, if the frame has no rows
+    chart: str = ""  # the call that draws it, if a plot of all its numbers would mean nothing
 
 
 def with_layout(
@@ -30,9 +31,10 @@ def with_layout(
     hint: str = "",
     *,
     empty_hint: str = "",
+    chart: str = "",
 ) -> pd.DataFrame:
     """Set the columns with which the display of one of snapkit's DataFrames starts, and return the frame."""
-    layout = Layout(tuple(frame.columns), tuple(main), tuple(secondary), hint, empty_hint)
+    layout = Layout(tuple(frame.columns), tuple(main), tuple(secondary), hint, empty_hint, chart)
     frame._layout = layout  # type: ignore[attr-defined]
     return frame
 

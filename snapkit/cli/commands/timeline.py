@@ -114,6 +114,7 @@ def _filtered_events(series: Series, filters: Filters, only_actions: bool, *, is
     ids: list[str] = []
     if filters.nodes:
         names: dict[tuple[str, ...], set[str]] = {(id_,): set() for id_ in events["Node"].dropna()}
+        names |= {(id_,): {name} for id_, name in events[["Node", "NodeName"]].dropna().to_numpy()}
         names |= names_in("nodes", series, series.log)
         for node in filters.nodes:
             found = [id_ for (id_,) in keys_named("nodes", (node,), names)]
