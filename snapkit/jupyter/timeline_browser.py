@@ -138,8 +138,9 @@ class TimelineBrowser(Browser):
             control.observe(lambda _: self._draw(), "value")
         self.picture = create_widget("events")
         self.picture.on_msg(self._receive)
+        listed = self._events.filter(["Kind", "Message", "Job", "NodeName", "Index"])  # A stored one may lack NodeName.
         self.grid = Grid(
-            pd.concat([_format_event_times(self._events), self._events[["Kind", "Message", "Job", "Index"]]], axis=1),
+            pd.concat([_format_event_times(self._events), listed], axis=1),
             height=240,
             on_select=self.select,  # only after a click
             on_filter=self.filter,  # only after user input
@@ -410,7 +411,8 @@ def _names_by_id(events: pd.DataFrame) -> dict[Any, str]:
     if "Name" not in events:  # a stored timeline, or a selection of columns
         return {}
     rows = events[events["Name"].fillna("") != ""]
-    return {key[0]: name for key, name in zip(rows["Key"], rows["Name"], strict=True) if key}
+    nodes = dict(events[["Node", "NodeName"]].dropna().to_numpy()) if "NodeName" in events else {}
+    return nodes | {key[0]: name for key, name in zip(rows["Key"], rows["Name"], strict=True) if key}
 
 
 def _format_event_times(events: pd.DataFrame) -> pd.Series[Any]:

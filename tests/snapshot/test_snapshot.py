@@ -115,7 +115,7 @@ def test_an_unknown_attribute_is_an_attribute_error(name: str, open_: Open) -> N
 
 def test_an_attribute_with_another_name_for_a_table_suggests_the_table(open_: Open) -> None:
     with pytest.raises(AttributeError, match="acl_tokens"):
-        _ = open_(forge.archive(forge.state())).tokens
+        _ = open_(forge.archive(forge.state())).token
 
 
 def test_special_methods_of_notebooks_are_not_taken_for_tables(open_: Open) -> None:
