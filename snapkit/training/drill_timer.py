@@ -1,4 +1,4 @@
-"""The clock of the drill in exercise 6. It survives a kernel restart."""
+"""The clock of the drill in exercise 6."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from snapkit.jupyter.widgets import Displayed, create_widget, ipywidgets
 from snapkit.training.learner import now
 
 LIMIT = 30  # minutes; exceeding the limit is allowed
-JUST_STARTED = 60  # seconds in which the clock shows no time, so that the saved notebook has the same output each time
+UNFINISHED = "This attempt has begun. If the kernel has stopped since then, run the cells from the top."
 
 
 class DrillTimer:
@@ -18,6 +18,7 @@ class DrillTimer:
 
     def __init__(self, begun: datetime | None, ended: datetime | None) -> None:
         self._widgets: list[Any] = []  # in all cells that display this clock
+        self._displays: list[Displayed] = []
         self.set(begun, ended)
 
     def set(self, begun: datetime | None, ended: datetime | None) -> None:
@@ -25,6 +26,8 @@ class DrillTimer:
         self.begun, self.ended = begun, ended
         for widget in self._widgets:
             widget.begun, widget.ended = (each.timestamp() if each else 0.0 for each in (begun, ended))
+        for displayed in self._displays:
+            displayed.update(*self._saved_output())
 
     @property
     def minutes(self) -> float:
@@ -37,8 +40,6 @@ class DrillTimer:
         if self.begun is None:
             return f"start() starts the clock. The limit is {LIMIT} minutes, but you may take longer."
         seconds = round(self.minutes * 60)
-        if seconds < JUST_STARTED and self.ended is None:
-            return f"The clock is running: {LIMIT} minutes from now."
         time = f"{seconds // 60} min {seconds % 60:02} s of {LIMIT} min"
         over = ""
         if self.minutes > LIMIT:
@@ -52,7 +53,12 @@ class DrillTimer:
         widget.add_traits(begun=traitlets.Float().tag(sync=True), ended=traitlets.Float().tag(sync=True))
         self._widgets.append(widget)
         self.set(self.begun, self.ended)
-        Displayed(ipywidgets().Box([widget]), f"<p>{escaped(repr(self))}</p>", repr(self), hint="")
+        self._displays.append(Displayed(ipywidgets().Box([widget]), *self._saved_output(), hint=""))
+
+    def _saved_output(self) -> tuple[str, str]:
+        """Return the HTML and the text for a notebook that is opened without its kernel, and so without the cluster."""
+        text = UNFINISHED if self.begun and not self.ended else repr(self)
+        return f"<p>{escaped(text)}</p>", text
 
 
 def parse_time(text: Any) -> datetime | None:

@@ -58,6 +58,57 @@ def test_each_answer_is_accepted_in_each_spelling_and_no_other_one(number):
         assert [each for each in wrong if exercise.check(letter, f"{each}.")] == []
 
 
+#: An exercise -> for a question, its answer as snapkit prints it, and a wrong one in the same form.
+PRINTED = {
+    1: [
+        ("c", "taken 2026-11-10 23:00:00 UTC", "taken 2026-11-10 23:00:01 UTC"),
+        ("c", "Taken: 2026-11-10 23:00:00 UTC (57 days ago)", "Taken: 2026-11-11 23:00:00 UTC (57 days ago)"),
+    ],
+    2: [
+        ("a", "Job default/checkout, job search and job storefront", "Job default/checkout, job search"),
+        ("b", 'Task "main" exited with code 1.', 'Task "main" exited with code 2.'),
+        ("d", "Cause:  Policy checkout-db", "Trigger:  Node worker-1"),
+        ("d", 'ACL policy "checkout-db"', 'job "checkout-db"'),
+        ("f", "a/monday.snap, taken 2026-12-07 23:00:00 UTC", "a/friday.snap, taken 2026-12-11 23:00:00 UTC"),
+    ],
+    3: [("b", "backup-06.snap: OK", "backup-06.snap: OK, backup-10.snap: OK")],
+    4: [
+        ("b", 'token "svc-backup"', 'token "intern"'),
+        ("b", 'Management token "svc-backup"', 'Management token "break glass"'),
+        ("b", "b11d19dc", "b11d19dd"),
+        ("b", "b11d19dc…", "b11d…"),
+        ("b", "ACL token svc-backup (management, b11d19dc)", "ACL token intern (svc-backup)"),
+        ("b", '"svc-backup" (new management token, created 2026-11-11 17:47:55)', "(new management token)"),
+        ("b", ["+ acl_tokens b11d19dc-ef33-7f21-5ff8-f259fc98a764 (svc-backup)"], ["+ acl_tokens"]),
+        ("c", "+ Env.POOL: stratum.example.invalid:3333", "+ Env.POOL: example.invalid:3333"),
+    ],
+    5: [
+        ("a", "- jobs batch/nightly-report\n- variables shop/nomad/jobs/web", "- jobs batch/nightly-report"),
+        ("b", 'shop/newsletter, token "night shift", variable payments/psp/limits', 'token "night shift"'),
+    ],
+    6: [
+        ("a", "thursday.snap (2026-11-12 23:00 UTC, 57 days ago)", "friday.snap (2026-11-13 23:00 UTC)"),
+        ("c", ['token "drill"', 'Token "contractor"'], ['token "drill"', 'Token "intern"']),
+    ],
+}
+
+
+@pytest.mark.parametrize("number", PRINTED)
+def test_an_answer_is_accepted_as_snapkit_prints_it(number):
+    exercise = training.exercise(PLANS[number].key)
+    assert [right for letter, right, _ in PRINTED[number] if not exercise.check(letter, right)] == []
+    assert [wrong for letter, _, wrong in PRINTED[number] if exercise.check(letter, wrong)] == []
+
+
+def test_a_kind_of_damage_is_named_by_the_check_that_reports_it():
+    exercise = training.exercise("broken-backups")
+    kinds = {"backup-06.snap": "intact", "backup-10.snap": "other cluster"}
+    for path in exercise.folder.glob("*.snap"):
+        if path.name not in kinds:
+            kinds[path.name] = snapkit.verify(path).findings["Check"].iloc[0]
+    assert exercise.check("c", kinds)
+
+
 def test_a_file_is_named_by_its_number_but_not_by_its_position():
     exercise = training.exercise("broken-backups")
     assert exercise.check("a", [2, 3, 4, 7, 8, 9])
