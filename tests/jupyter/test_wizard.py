@@ -67,7 +67,8 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert steps.outcome.status == "restored"
     assert f"The journal is {tmp_path}/restore.journal. The state from before the restore" in steps.head.value
     assert Path(steps.outcome.safety).exists()
-    outage = "The state is correct, but 3 jobs are not running. Jobs: 0 running, 3 not running, 0 unknown."
+    down = "3 not running or only in part (default/node-exporter: 1 of 2, shop/web: 2 of 9)"
+    outage = f"The state is correct, but 3 jobs are not running. Jobs: 0 running, {down}, 0 unknown."
     assert f'color:{RED}">Restored and checked thursday.snap. {outage}' in steps.message.value
     assert "not in the expected state" not in steps.outcome_view.value
     assert controls(steps) == ["go_on_button", "restart_button", "confirm", "back_button"]
@@ -80,6 +81,8 @@ def test_each_step_enables_the_next_one(cluster: ServedCluster, tmp_path: Path) 
     assert steps._rollback_view.value == ""
     steps.confirm.value = steps.plan.confirmation
     assert re.search("payments/payments.*>PURGED<.*>stops for good<", steps._rollback_view.value)
+    saved = next(line.time for line in read(tmp_path / "restore.journal") if line.details.get("sha256"))
+    assert f"just before the restore ({saved[:10]} " in steps._rollback_view.value
 
 
 @pytest.mark.parametrize(
@@ -205,7 +208,7 @@ def test_after_a_restart_of_the_kernel_it_looks_at_the_cluster_again(cluster, tm
     assert first.plan is not None
     first.confirm.value = first.plan.confirmation
     first.restore_button.click()
-    assert "Jobs: 0 running, 3 not running, 0 unknown." in wizard(cluster, tmp_path, backup).message.value
+    assert "Jobs: 0 running, 3 not running" in wizard(cluster, tmp_path, backup).message.value
     backup.rename(tmp_path / "moved.snap")
     assert status(wizard(cluster, tmp_path, tmp_path / "moved.snap")) == "restored"
     again = wizard(cluster, tmp_path, backup)
