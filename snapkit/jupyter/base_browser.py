@@ -33,6 +33,7 @@ from snapkit.jupyter.widgets import (
     hide_static,
     ipywidgets,
     note_field,
+    on_close,
     prose,
     set_visible,
     stack,
@@ -69,6 +70,7 @@ class Browser:
     _displayed: Displayed | None = None
     _answered: Callable[[], Any] | None = None  # what created the open view, until Back or another selection
     _note_id = ""  # of the note that the last click has sent
+    _has_unadded_note = False  # whether the field had a note at the last click on "Export case"
     _last_added = 0  # the number of the entry that this view has added last
     _served: ServedCluster | None = None
     _servers: ClassVar[list[ServedCluster]] = []  # those that any browser has started
@@ -114,6 +116,7 @@ class Browser:
         if self._copy_note:
             above = [prose(self._copy_note), *above]
         self.widget = stack([*above, beside, self._case_bar])
+        on_close(self.widget, self._replace_object)
 
     def tell(self, html: str, *, leads_on: bool = True) -> None:
         """Show details of the selected row. `leads_on` enables the object buttons."""
@@ -139,7 +142,7 @@ class Browser:
         back = button("Back to the list", self._back_to_list, icon="arrow-left")
         back.add_class("snapkit-back")
         message = prose(status("Reading…"))
-        self.object.children = [message]
+        self._replace_object(message)
         self.widget.children = [hide_static(), back, self.object]
         with errors_in(message):
             shown = create()
@@ -148,6 +151,12 @@ class Browser:
                 shown = shown.widget
             self.object.children = [shown]
             self._answered = create
+
+    def _replace_object(self, *children: Any) -> None:
+        """Show other widgets in place of the view that a button opened last, and close it, which frees its files."""
+        previous, self.object.children = self.object.children, children
+        for each in previous:
+            each.close()
 
     def _back_to_list(self) -> None:
         self.widget.children = self._list
@@ -194,6 +203,7 @@ class Browser:
         self.add_button = button("Add to case", lambda: self._do_with_case(self._add_to_case), icon="bookmark")
         self.add_button.add_class("snapkit-add")
         self.export_button = button("Export case", lambda: self._do_with_case(self._export_case), icon="file-text-o")
+        self.export_button.add_class("snapkit-export")
         self.case_name = prose().add_class("snapkit-case-name")
         self.case_message = prose().add_class("snapkit-case-result")
         # JupyterLab opens files only from links in an output.
@@ -211,6 +221,9 @@ class Browser:
 
     def _receive_note(self, _: Any, message: Mapping[str, Any], __: Any) -> None:
         """Take the note that comes with a click, or check one that an earlier view has left (note.js)."""
+        if message["ask"] == "export":
+            self._has_unadded_note = bool(message["text"].strip()) and message["id"] != self.note.written
+            return
         self._note_id, text, after = message["id"], message["text"], message["after"]
         if message["ask"] == "add":  # Both halves of a double click can send the same note.
             self.note.value = "" if self._note_id == self.note.written else text
@@ -226,11 +239,11 @@ class Browser:
                 self.case_message.value = status(advice, AMBER)
 
     def _do_with_case(self, step: Callable[[], str]) -> None:
-        """Run a button's action, and show its message."""
+        """Run a button's action, and show the HTML that it returns."""
         self.case_message.value = ""
         self.case_page.outputs = ()
         with errors_in(self.case_message):
-            self.case_message.value = status(step(), GREEN)
+            self.case_message.value = step()
 
     def _add_to_case(self) -> str:
         mark = self.mark()
@@ -247,14 +260,17 @@ class Browser:
         self._last_added = self.note.entries = len(entries)
         self.note.value, self.note.written = "", self._note_id
         self.note.send_state()  # even if it is unchanged, because the answer to an earlier click may have been lost
-        return f"Entry {len(entries):,} of {self.case.path}: {entries[-1]['title']}"
+        return status(f"Entry {len(entries):,} of {self.case.path}: {entries[-1]['title']}", GREEN)
 
     def _export_case(self) -> str:
         page, remark = export_case(self.case)
         link = f'<a href="{quote(relative_path(page))}">Open {escaped(page.name)}</a>'
         data = {"text/html": link, "text/plain": str(page)}
         self.case_page.outputs = ({"output_type": "display_data", "data": data, "metadata": {}},)
-        return f"Wrote {page}. {remark}" if remark else f"Wrote {page}"
+        if self._has_unadded_note:
+            advice = "To include it, click “Add to case”, and export again."
+            return status(f"Wrote {page} without the note that you have typed. {advice} {remark}".strip(), AMBER)
+        return status(f"Wrote {page}. {remark}" if remark else f"Wrote {page}", GREEN)
 
     def _ipython_display_(self) -> None:
         self._displayed = Displayed(with_kernel_notice(self.widget), self.to_html(), repr(self))

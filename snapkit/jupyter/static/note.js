@@ -47,9 +47,11 @@ function render({ model, el }) {
   label.textContent = "Case";
   const input = element("input", "snapkit-draft", label, { type: "text", placeholder: "a note on the selection" });
   const field = { model, input, draft: newDraft("") };
-  const addButton = () => el.closest(".snapkit-case")?.querySelector(".snapkit-add");
+  const inBar = (selector) => el.closest(".snapkit-case")?.querySelector(selector);
+  const addButton = () => inBar(".snapkit-add");
   // The note goes with the click. ipywidgets would hold back typed text while the kernel is busy, but not the click.
   const onClick = ({ target }) => {
+    if (inBar(".snapkit-export")?.contains(target)) send(model, { ask: "export", ...field.draft });
     if (!addButton()?.contains(target)) return;
     keep(field, { ...field.draft, after: field.draft.after ?? model.get("entries") });
     send(model, { ask: "add", ...field.draft });

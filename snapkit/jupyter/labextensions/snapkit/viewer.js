@@ -1,6 +1,6 @@
 // Shows snapshots that are opened from JupyterLab's file browser: with `browse()`, in a kernel without a notebook.
 //
-// In a runbook, it also goes to a cell that has failed.
+// It also goes to the failed cell of a runbook, and reloads a file that is open already when a link leads to it.
 //
 // JupyterLab loads this file directly, so there is nothing to build. It has the form of a container of webpack's module
 // federation: an object with `init`, which gets the shared modules, and `get`.
@@ -486,13 +486,33 @@
     };
   }
 
+  /** JupyterLab only switches to the tab of a linked file, although a widget or a cell may have written it again. */
+  const linkPlugin = {
+    id: "snapkit:links",
+    description: "Reloads an open file when a link in an output leads to it.",
+    autoStart: true,
+    activate({ commands, shell }) {
+      commands.commandExecuted.connect((_, { id, args }) => {
+        if (id !== "rendermime:handle-local-link") return;
+        for (const widget of shell.widgets("main")) {
+          const { context } = widget;
+          if (context?.path !== args.path || !context.isReady || context.model.dirty) continue;
+          // A notebook would lose its widgets, and a snapshot its selection.
+          if (context.contentsModel.type === "notebook" || SNAPSHOT.test(context.path)) continue;
+          // Without the update, a page is redrawn a second later. JupyterLab itself reports a file that is gone.
+          context.revert().then(() => widget.update(), console.debug);
+        }
+      });
+    },
+  };
+
   window._JUPYTERLAB = window._JUPYTERLAB ?? {};
   window._JUPYTERLAB.snapkit = {
     init(modules) {
       scope = modules;
     },
     async get() {
-      const plugins = await Promise.all([makePlugin(), makeErrorPlugin()]);
+      const plugins = await Promise.all([makePlugin(), makeErrorPlugin(), linkPlugin]);
       return () => ({ __esModule: true, default: plugins });
     },
   };
