@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import csv
 import io
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 import numpy as np
@@ -54,6 +54,8 @@ class Grid:
         height: int | None = None,
         on_select: Callable[[int], None] | None = None,
         on_filter: Callable[[str], None] | None = None,
+        check_filter: Callable[[str], object] | None = None,
+        sorted_by: Mapping[str, Column] | None = None,
         code: Callable[[], str] | None = None,
         label: str = "Rows",
         headings: Sequence[str] = (),
@@ -65,6 +67,8 @@ class Grid:
             height: The maximum height in pixels. Default: fit the window.
             on_select: Called with the position in the frame of the row that the user selected.
             on_filter: Called with the filter that the user typed. Default: set `filter`.
+            check_filter: Raises SnapshotError for a filter, if it knows more about its fields than the frame does.
+            sorted_by: The name of a column -> the values that sort it in place of its own, such as times for a text.
             code: Returns the Python code that returns the visible rows.
             label: The accessible name of the table.
             headings: Values of the first column that mark a row as a heading, which can't be selected.
@@ -72,6 +76,8 @@ class Grid:
         """
         self.on_select = on_select
         self._on_filter = on_filter
+        self._check_filter = check_filter
+        self._sorted_by = sorted_by or {}
         self._code = code
         self.widget = create_widget("grid")
         self.widget.on_msg(self._receive)
@@ -109,7 +115,8 @@ class Grid:
         if self._sort is None:
             return None
         position, descending = self._sort
-        return self._columns[position], descending
+        column = self._columns[position]
+        return self._sorted_by.get(column.name, column), descending
 
     def show(
         self, frame: pd.DataFrame, label: str | None = None, *, filter: str = "", by_health: Positions | None = None
@@ -185,14 +192,16 @@ class Grid:
         #: Whether each row of the frame matches the filter.
         self.matches: Mask = np.zeros(len(self.frame), dtype=bool)
         try:
+            if self._filter and self._check_filter is not None:
+                self._check_filter(self._filter)
             self.matches, self._notes = apply_filter(self._columns, len(self.frame), self._filter, self._limit)
         except SnapshotError as error:
             self.error = plain_line(shorten(str(error)))
         order = np.arange(len(self.frame))
-        if self._sort is not None:
-            column, descending = self._sort
-            order = self._columns[column].order(descending)
-            if self._by_health is not None and self._columns[column].name == HEALTH:
+        if self.sorting is not None:
+            column, descending = self.sorting
+            order = column.order(descending)
+            if self._by_health is not None and column.name == HEALTH:
                 order = self._by_health[::-1] if descending else self._by_health
         #: The positions in the frame of the rows that are shown, in the order of the table.
         self.positions: Positions = order[(self.matches & self._limit)[order]]

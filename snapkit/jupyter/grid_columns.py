@@ -12,6 +12,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from functools import cached_property
 from itertools import islice
@@ -111,7 +112,7 @@ class Column:
         """Return the positions, sorted by value. The worst state is first, and rows without a value are last."""
         keys = self.series
         if self.kind == "object" and not self.is_masked_text:
-            keys = keys.map(_without_mask_digits).astype(STR).replace("", None)
+            keys = keys.map(_sort_text, na_action="ignore").astype(STR).replace("", None)
         elif self.kind == "text" and self.name in STATES:
             keys = keys.map({text: f"{_rank(text)} {text}" for text in keys.dropna().unique()})
         return keys.sort_values(ascending=not descending, kind="stable").index.to_numpy()
@@ -219,6 +220,22 @@ def terms(text: str) -> Iterator[Term]:
             quoted = quoted.replace('""', '"')
         value = next(part for part in (quoted, single, bare) if part is not None)
         yield Term(column or "", sign or "", value, is_quoted=bare is None)
+
+
+def fields_in(filter: str) -> list[str]:
+    """Return the fields and paths that a filter needs as columns, as they are typed."""
+    compared = [(term.column, _value_of(term, "nested")) for term in terms(filter) if term.sign]
+    if is_condition(filter):
+        with suppress(SnapshotError):  # It may be incomplete.
+            compared = [(each.path, each.value) for each in parse_condition(filter).comparisons]
+    # The column of a path omits the items of a list that lack it, and a comparison with null asks for just these.
+    with_null = {path for path, value in compared if value is None}
+    return list(dict.fromkeys(top_field(path) if path in with_null else path for path, _ in compared))
+
+
+def top_field(path: str) -> str:
+    """Return the field that a path begins with: `Meta` for `Meta.rack`."""
+    return re.split(r"[.\[]", path, maxsplit=1)[0]
 
 
 def condition_of(term: Term, columns: Sequence[Column]) -> Condition:
@@ -392,6 +409,20 @@ def text_of(value: Any) -> str:
 
 def _without_mask_digits(value: Any) -> str:
     return MASKED.sub("masked:", text_of(value))
+
+
+def _sort_text(value: Any) -> str:
+    """Return the text by which a Python object is sorted. `sorting_code()` writes the same as an expression."""
+    match value:
+        case list():
+            text = ", ".join(map(str, value))
+        case tuple():
+            text = "/".join(map(str, value))
+        case bytes():
+            text = value.decode("latin-1")  # in the order of the bytes
+        case _:
+            text = str(value)
+    return MASKED.sub("masked:", text)
 
 
 def _format_bytes(value: bytes) -> str:

@@ -7,7 +7,7 @@ The answer of "Why?" takes their place.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any, NamedTuple
@@ -16,22 +16,21 @@ import pandas as pd
 
 from snapkit._internal.display.frames import KEY_TEXT, typed_frame
 from snapkit._internal.display.text import counted
-from snapkit._internal.files import path_is_file
 from snapkit._internal.schema.types import fields, table_type
 from snapkit.analysis.access.who import permissions
-from snapkit.analysis.actions.series import Series
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.analysis.health.health_tables import add_health, placements, worst_first
 from snapkit.errors import RecordError, SnapshotError
 from snapkit.investigate.case import opening_code
-from snapkit.investigate.nearby_backups import enter_nearby_backups
+from snapkit.investigate.earlier_backups import EarlierBackups
 from snapkit.investigate.why import why
 from snapkit.jupyter.grid_code import keys_code, selection_code, sorting_code
-from snapkit.jupyter.grid_columns import Column, Positions
+from snapkit.jupyter.grid_columns import Column, Positions, top_field
 from snapkit.jupyter.record_tree import Record
 from snapkit.jupyter.snapshot_browser_links import with_links
 from snapkit.jupyter.widgets import sentences
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.field_paths import is_path
 from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.search import HIT_COLUMNS
 from snapkit.snapshot.search_patterns import compile_query
@@ -96,8 +95,38 @@ class RowReader:
         self._snapshot = snapshot
         self._workload = workload
         self._reveal = reveal
-        #: Takes an unfiltered place, and returns its rows.
-        self.read = lru_cache(MAX_CACHED)(self._read)
+        self._earlier = EarlierBackups(snapshot)
+        self._read_cached = lru_cache(MAX_CACHED)(self._read)
+
+    def read(self, place: Place) -> ShownRows:
+        """Return the rows of an unfiltered place."""
+        if place.why and self._earlier.is_outdated:
+            self.close()
+        return self._read_cached(place)
+
+    def close(self) -> None:
+        """Close the backups that "Why?" has opened, and forget its answers."""
+        self._earlier.close()
+        self._read_cached.cache_clear()
+
+    def columns_named(self, table: str, names: Sequence[str]) -> tuple[str, ...]:
+        """Return the fields and paths of a stored or flat table that these names stand for, in any letter case.
+
+        Raises:
+            SnapshotError: A name begins with a field of the table, but is no valid path in it, or can't be read.
+        """
+        known = self._snapshot.columns(table)
+        if table in FLAT_TABLES:
+            known += FLAT_TABLES[table].fields_of_item
+        spellings = {name.casefold(): name for name in known}
+        found = []
+        for name in names:
+            first = top_field(name)
+            if first.casefold() in spellings:
+                found.append(spellings[first.casefold()] + name.removeprefix(first))
+        if paths := list(filter(is_path, found)):
+            self._snapshot.table(table, paths, reveal=self._reveal)
+        return tuple(dict.fromkeys(found))
 
     def _read(self, place: Place) -> ShownRows:
         if place.why:
@@ -109,7 +138,7 @@ class RowReader:
         if place.table == PERMISSIONS:
             return ShownRows(permissions(self._snapshot)[["Kind", "Name", "May", "Through", "Valid", "ID"]])
         if place.table in FLAT_TABLES:
-            frame = self._snapshot.table(place.table, reveal=self._reveal)
+            frame = self._with_columns(self._snapshot.table(place.table, reveal=self._reveal), place)
             ids = [name for name in frame if name in ("AllocID", "NodeID", "EvalID")]  # long and rarely needed, so last
             return ShownRows(frame[[*frame.columns.drop(ids), *ids]])
         if place.table:
@@ -118,13 +147,9 @@ class RowReader:
 
     def _why_html(self, namespace: str, job: str) -> str:
         """Return `why()` for a job as HTML, from this snapshot and the earlier ones in its directory."""
-        snapshot = self._snapshot
-        with ExitStack() as stack:
-            series, notes = Series([snapshot]), []
-            if path_is_file(snapshot.meta.source):  # and not a URL or a cluster
-                backups = enter_nearby_backups(stack, [snapshot], only_earlier=True)
-                series, notes = backups.series, backups.notes
-            explanation = why((namespace, job), series, reveal=self._reveal)
+        backups = self._earlier.read()
+        explanation = why((namespace, job), backups.series, reveal=self._reveal)
+        notes = backups.notes
         html = explanation._repr_html_() + "".join(f"<p>{sentences(note, len(note))}</p>" for note in notes)
         subjects = [f"jobs/{explanation.job}", *(change.place for change in explanation.changes)]
         return with_links(html, self._workload, subjects)
@@ -154,7 +179,7 @@ class RowReader:
             columns = tuple(dict.fromkeys([*usual, *place.more]))
         note, by_health = "", None
         try:
-            frame = self._snapshot.table(place.table, columns, reveal=self._reveal)
+            frame = self._with_columns(self._snapshot.table(place.table, columns, reveal=self._reveal), place)
         except RecordError as error:
             note = str(error)
             frame = self._readable_columns(place.table, columns)
@@ -169,6 +194,14 @@ class RowReader:
         if columns is not None and len(frame):  # omit columns that this release of Nomad did not have yet
             frame = frame.loc[:, [name in place.more or bool(frame[name].notna().any()) for name in frame.columns]]
         return ShownRows(frame, note, by_health)
+
+    def _with_columns(self, frame: pd.DataFrame, place: Place) -> pd.DataFrame:
+        """Return a table with the additional columns of a place that it lacks."""
+        missing = [name for name in place.more if name not in frame and name not in frame.index.names]
+        if not missing:
+            return frame
+        more = self._snapshot.table(place.table, missing, reveal=self._reveal)
+        return frame.assign(**{name: more[name] for name in missing})
 
     def _readable_columns(self, name: str, columns: Sequence[str] | None) -> pd.DataFrame:
         """Return the columns of a damaged table that can be read. Each is decoded separately."""

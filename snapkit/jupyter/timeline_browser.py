@@ -37,6 +37,7 @@ from snapkit.jupyter.widgets import choice, create_widget, strip
 from snapkit.snapshot import Snapshot
 
 COLUMNS = ("Time", "TimeEarliest", "TimeLatest", "Kind", "Table", "Key", "Namespace", "Job", "Node", "Message", "Index")
+WHEN = "When (UTC)"  # the column with the time as text
 MAX_OPTIONS = 200  # jobs or tokens in a list
 MAX_LENGTH = 2_000  # characters of a message or value
 MAX_LABEL = 160  # characters of a label in the chart
@@ -144,6 +145,7 @@ class TimelineBrowser(Browser):
             height=240,
             on_select=self.select,  # only after a click
             on_filter=self.filter,  # only after user input
+            sorted_by={WHEN: Column("TimeEarliest", self._events["TimeEarliest"])},
             code=self._code,
             label="Events in view",
         )
@@ -224,10 +226,7 @@ class TimelineBrowser(Browser):
         lines.append(f"view.zoom({first!r}, {last!r})")
         if self.grid.sorting is None:
             return "\n".join([*lines, "view  # view.shown has the rows", ""])
-        column, descending = self.grid.sorting
-        if column.name not in self._events:  # the time as text
-            column = Column("TimeEarliest", self._events["TimeEarliest"])
-        return "\n".join([*lines, "rows = view.shown", sorting_code(column, descending), "rows", ""])
+        return "\n".join([*lines, "rows = view.shown", sorting_code(*self.grid.sorting), "rows", ""])
 
     # -- the selected event
 
@@ -438,4 +437,4 @@ def _format_event_times(events: pd.DataFrame) -> pd.Series[Any]:
             (first.str[:4] == last.str[:4], first + " to " + last.str[5:]),
         ]
     )
-    return when.astype(STR).rename("When (UTC)")
+    return when.astype(STR).rename(WHEN)

@@ -275,3 +275,15 @@ def very_many() -> bytes:
         for i in range(MANY)
     )
     return forge.archive(forge.state(*allocs))
+
+
+def test_a_typed_path_becomes_a_column(lab: Lab, browser) -> None:
+    cell = "import snapkit\nsnapkit.browse('data/larger/larger.snap', at='nodes')"
+    with lab.page(browser, lab.write("paths", cell)) as page:
+        run_all(page)
+        rows = page.locator(f"{PANEL} .snapkit-rows")
+        field = rows.get_by_label("Filter")
+        field.press_sequentially("Meta.rack=west-3")
+        expect(rows.get_by_role("gridcell").filter(has_text="masked:")).to_have_count(2)
+        expect(field).to_have_value("Meta.rack=west-3")
+        picture(page, "typed-path")

@@ -1,8 +1,11 @@
 """Copied code returns the rows in the order of the grid, also for a live or a salvaged snapshot."""
 
+import pandas as pd
 import pytest
 
 import snapkit
+from snapkit.jupyter.grid_code import sorting_code
+from snapkit.jupyter.grid_columns import columns
 from tests.conftest import path_of
 from tests.jupyter.controls import run_code, sort_by
 
@@ -18,6 +21,8 @@ pytest.importorskip("ipywidgets")
         ("nodes", "", ("Health", "Name")),
         ("allocs", "ModifyTime>2020-01-01", ("ClientStatus", "ModifyTime")),
         ("acl_tokens", "", ("Policies",)),
+        ("acl_tokens", "Hash!=null", ("Hash",)),
+        ("jobs", "TaskGroups.Count>0", ("TaskGroups.Count",)),
         ("Permissions", "", ("Name", "May")),
     ],
 )
@@ -60,11 +65,29 @@ def test_other_columns_keep_the_sort_order_and_another_table_does_not(opened):
 
 def test_the_code_of_a_timeline_keeps_the_sort_order():
     browser = snapkit.browse([path_of("v2.0.5/monday"), path_of("v2.0.5/tuesday")])
-    sort_by(browser.grid, "Message")
-    assert list(run_code(browser.grid.text("code")).index) == list(browser.grid.positions)
-    for _ in range(2):
-        sort_by(browser.grid, browser.grid.columns[0])
-    assert run_code(browser.grid.text("code"))["TimeEarliest"].dropna().is_monotonic_decreasing
+    for name in reversed(browser.grid.columns):
+        for _ in range(2):
+            sort_by(browser.grid, name)
+            rows = run_code(browser.grid.text("code"))
+            assert list(rows.index) == list(browser.grid.positions), name
+    assert rows["TimeEarliest"].dropna().is_monotonic_decreasing
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        [b"\xff\0", b"a", None, b"\x01\xfe", b"", b"'"],
+        [[10], [9, 1], [], ["a"], [True], [{"b": None}], [9]],
+        ["b", ["a", "z"], 10, None, True, {"a": 1}, ("c", "d"), "A\nB", "A B"],
+    ],
+)
+def test_the_code_sorts_objects_as_the_grid_does(values):
+    frame = pd.DataFrame({"Value": pd.Series(values, dtype=object)})
+    [column] = columns(frame)
+    for descending in (False, True):
+        names = {"rows": frame}
+        exec(sorting_code(column, descending), names)
+        assert list(names["rows"].index) == list(column.order(descending))
 
 
 def test_the_code_fetches_a_live_cluster_and_has_no_token(monkeypatch):

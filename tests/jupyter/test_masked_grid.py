@@ -75,7 +75,9 @@ CASES = [
     ("nodes", "Meta!=null Meta.rack=rack-east", "", "twz"),
     ("nodes", "Meta!=null", "Meta", "suwytvxz"),
     ("nodes", "Meta!=null Meta.rack~east", "", "twz"),
-    ("jobs", "TaskGroups!=null TaskGroups.Tasks.Env.KEY=1", "", None),  # deep in a cell, a mask is only text
+    ("jobs", "TaskGroups.Tasks.Env.KEY=1", "", ""),
+    # The comparison with null needs the whole field, and deep in a cell, a mask is only text.
+    ("jobs", "TaskGroups.Tasks.Env.KEY!=null TaskGroups.Tasks.Env.KEY=1", "", None),
 ]
 
 
@@ -153,3 +155,11 @@ def test_only_a_revealed_value_reaches_the_browser(
         text = json.dumps(sent)
         assert ("5ec2e7" in text, "rack-west" in text, "masked:" in text) == (reveal, reveal, not reveal)
         sent.clear()
+
+
+def test_a_path_through_lists_finds_a_secret_and_stores_none(snap: snapkit.Snapshot) -> None:
+    browser = snapkit.browse(snap, at="jobs")
+    browser.filter(f"TaskGroups.Tasks.Env.KEY={SECRETS[0]}")
+    assert list(browser.shown.index) == [("default", "web")]
+    mark = browser.mark()
+    assert SECRETS[0] not in f"{browser.to_html()} {browser.grid.rows(0, 1)} {mark.facts} {mark.code}"
