@@ -1,4 +1,4 @@
-"""Summarizes a job, an allocation or a node for the explorer, as `nomad job status` and its relatives do."""
+"""Summarizes a job, an allocation or a node for the viewer, as `nomad job status` and its relatives do."""
 
 from __future__ import annotations
 

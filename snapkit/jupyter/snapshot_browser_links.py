@@ -1,4 +1,4 @@
-"""Turns the names of jobs and nodes in the explorer's sentences into buttons that open them (tree.js)."""
+"""Turns the names of jobs and nodes in the viewer's sentences into buttons that open them (tree.js)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""States the health of a cluster in one sentence, for the overview, the explorer and the placement chart."""
+"""States the health of a cluster in one sentence, for the overview, the viewer and the placement chart."""
 
 from __future__ import annotations
 

@@ -73,7 +73,7 @@ async function copyToClipboard(text) {
   window.addEventListener("copy", fill, true);
   const copied = document.execCommand("copy");
   window.removeEventListener("copy", fill, true);
-  if (!copied) throw new Error("The browser refused to copy.");
+  if (!copied) throw new Error("The web browser refused to copy.");
 }
 
 // Save a string from the kernel: CSV as a file, anything else to the clipboard.
@@ -89,7 +89,7 @@ async function takeAway({ form, text }, status) {
     await copyToClipboard(text);
     status.textContent = "Copied";
   } catch {
-    status.textContent = "The browser does not allow copying here";
+    status.textContent = "The web browser does not allow copying here";
   }
   setTimeout(() => (status.textContent = before), 1500);
 }
