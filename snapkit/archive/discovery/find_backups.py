@@ -13,6 +13,8 @@ A file that the user names, or that a pattern matches, is a backup. In a directo
 A failed save can have any suffix. So the last three kinds are also backups if only a date or a number tells their
 path from that of a backup.
 
+Beside the backups in a bucket, a checksum or a note that is too small for a snapshot counts as text without a request.
+
 `find_backups()` returns all of these, in no order. `listing.py` sorts them, and leaves out the copies.
 """
 
@@ -40,6 +42,8 @@ from snapkit.archive.wrappers.sniffing import Header, sniff
 from snapkit.errors import SnapshotError, SourceError, as_sentence
 
 PARALLEL_REQUESTS = 16
+MAX_NOTE_SIZE = 255  # bytes. The snapshot of an empty state is larger.
+NOTE_SUFFIXES = (".json", ".log", ".md5", ".sha1", ".sha256", ".sha256sum", ".sha512", ".txt")
 #: Nomad, browsers and other tools rename such a file when it is complete.
 UNFINISHED = (
     *(".tmp", ".temp", ".part", ".partial", ".filepart"),
@@ -160,7 +164,12 @@ def find_backups(
     """
     files = list_files(sources, access, recursive=recursive)
     undecided = [file for file in files if file.found_by != "name" and not is_known(file)]
-    headers = read_headers(undecided)
+    notes = [file for file in undecided if _is_remote_note(file)]
+    headers = read_headers([file for file in undecided if not _is_remote_note(file)])
+    if len(undecided) < len(files) or any(header.kind == "nomad" for header in headers.values()):
+        headers |= {file.path: Header("text") for file in notes}
+    else:  # They may be all that is left of the backups.
+        headers |= read_headers(notes)
     backups = {file.path for file in files if file.path not in headers or _is_backup(file, headers[file.path])}
     usual = set(map(shape_of, backups))
     for file in undecided:
@@ -187,6 +196,11 @@ def is_server_directory(folder: Path) -> bool:
         copy, _ = newest_copy(folder)
         return copy is not None
     return False
+
+
+def _is_remote_note(file: Location) -> bool:
+    is_small = file.size is not None and file.size <= MAX_NOTE_SIZE
+    return file.remote and is_small and file.path.lower().endswith(NOTE_SUFFIXES)
 
 
 def _is_backup(file: Location, header: Header) -> bool:
