@@ -28,7 +28,7 @@ def files_of_attempt(backups: Collection[Path], cluster_id: str, folder: Path, n
     return journals + [path for path in saves.difference(backups) if cluster_of_snapshot(path) == cluster_id]
 
 
-def _cluster_of_journal(path: Path) -> str | None:
+def _cluster_of_journal(path: Path) -> object:
     with suppress(SnapshotError, OSError):  # not a journal
         return read(path)[0].details.get("cluster")
     return None
