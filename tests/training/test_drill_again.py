@@ -67,6 +67,23 @@ def test_the_advice_after_a_wrong_backup_leads_to_a_correct_restore(drill, journ
     assert {path: (old / path).read_bytes() for path in files} == files
 
 
+def test_a_restore_that_was_interrupted_does_not_block_the_next_attempt(drill, monkeypatch):
+    def interrupt(*_, **__):
+        raise KeyboardInterrupt
+
+    journal = drill.folder / "restore.jsonl"
+    with monkeypatch.context() as patch:
+        patch.setattr(snapkit.Client, "restore", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            restore(drill, "thursday", journal)
+    with journal.open("a") as file:
+        file.write('{"about":')  # The kernel was killed within a line.
+    drill.stop()
+    reopened = training.exercise("the-drill")
+    restore(reopened, "thursday", journal)
+    assert reopened.check("b")
+
+
 def test_the_clock_keeps_only_the_times_of_finished_attempts(drill):
     journal = drill.folder / "restore.jsonl"
     restore(drill, "thursday", journal)
