@@ -268,8 +268,7 @@ class Browser:
         data = {"text/html": link, "text/plain": str(page)}
         self.case_page.outputs = ({"output_type": "display_data", "data": data, "metadata": {}},)
         if self._has_unadded_note:
-            advice = "To include it, click “Add to case”, and export again."
-            return status(f"Wrote {page} without the note that you have typed. {advice} {remark}".strip(), AMBER)
+            return status(f"Wrote {page} without the note. Add it, and export again. {remark}".strip(), AMBER)
         return status(f"Wrote {page}. {remark}" if remark else f"Wrote {page}", GREEN)
 
     def _ipython_display_(self) -> None:

@@ -33,7 +33,7 @@ def test_the_second_export_replaces_the_open_page(lab: Lab, browser, way: str) -
             note.fill(text)
             if number == 2:
                 export.click()
-                expect(viewer.get_by_text("without the note that you have typed")).to_be_visible()
+                expect(viewer.get_by_text("without the note")).to_be_visible()
                 picture(page, f"export-hint-{way}")
             viewer.get_by_role("button", name="Add to case").click()
             expect(viewer.get_by_text(f"Entry {number} of")).to_be_visible()
