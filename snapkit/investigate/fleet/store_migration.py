@@ -96,7 +96,7 @@ def _batches_of(connection: Connection, table: str) -> pa.RecordBatchReader:
     rows = connection.sql(f'FROM records."{table}"')
     if hasattr(rows, "to_arrow_reader"):
         return rows.to_arrow_reader(BATCH)
-    return rows.fetch_arrow_reader(BATCH)  # its name in DuckDB 1.2, which is deprecated in newer releases
+    return rows.fetch_arrow_reader(BATCH)  # its name in DuckDB 1.3, which is deprecated in newer releases
 
 
 def remove(directory: Path) -> None:

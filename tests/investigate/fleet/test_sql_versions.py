@@ -91,6 +91,19 @@ def upgrading(tmp_path_factory):
         ("SELECT v FROM mixed QUALIFY v = min(v) OVER ()", VERSIONS[:1]),
         ("SELECT v FROM mixed QUALIFY rank() OVER (ORDER BY v) = 2", VERSIONS[1:2]),
         ("SELECT v FROM mixed WHERE v < (SELECT max(v) FROM mixed WHERE position < 3) ORDER BY 1", VERSIONS[:2]),
+        ("SELECT v FROM mixed ORDER BY v DESC LIMIT 1 -- for our jobs", VERSIONS[4:]),
+        ("SELECT v FROM mixed WHERE v NOT IN (SELECT ID FROM jobs) ORDER BY v LIMIT 2", VERSIONS[:2]),
+        ("SELECT arg_max(position, v) FILTER (position < 4) FROM mixed", [3]),
+        ("SELECT string_agg(v, ' ' ORDER BY v) FROM mixed", [" ".join(VERSIONS)]),
+        ("SELECT greatest(a.v, b.v) FROM mixed a, mixed b WHERE a.position = 1 AND b.position = 3", VERSIONS[3:4]),
+        (
+            "SELECT v FROM mixed WHERE position = 1 UNION SELECT v FROM mixed WHERE position = 3 ORDER BY 1",
+            VERSIONS[1:4:2],
+        ),
+        ("SELECT v FROM mixed WHERE v > ALL (SELECT v FROM mixed WHERE position < 3) ORDER BY 1", VERSIONS[3:]),
+        ("""SELECT min(json_extract_string(Attributes, '$."nomad.version"')) FROM nodes""", VERSIONS[:1]),
+        ("SELECT split_part(v, '.', 2) FROM mixed WHERE v LIKE '1.9%' AND v != '7.7.7'", ["9", "9"]),
+        ("SELECT coalesce(v, 'unknown') FROM mixed WHERE position = 5", ["unknown"]),
     ],
 )
 def test_an_attribute_with_a_version_is_ordered_by_value(upgrading, query, expected):
