@@ -137,10 +137,18 @@ def test_a_node_is_found_by_its_name_and_by_its_id(events):
     assert events[events.Node == NODE.replace("1", "2")].empty
 
 
-def test_a_short_id_is_refused_with_a_filter_that_works(snap, events):
-    for frame, column in ((events, "Node"), (snap.nodes, "ID"), (snap.allocs, "NodeID")):
-        text = error_text(frame.query, f"{column} == '{NODE[:8]}'")
-        assert len(frame.query(re.search("`(.*)`", text)[1])) > 0
+def test_a_short_id_leads_to_a_filter_that_works(snap, events):
+    text = error_text(events.query, f"Node == '{NODE[:8]}'")
+    assert len(events.query(re.search("`(.*)`", text)[1])) > 0
+    for frame, column in ((snap.nodes, "ID"), (snap.allocs, "NodeID")):
+        with pytest.warns(UserWarning, match="complete IDs") as warned:
+            frame.query(f"{column} == '{NODE[:8]}'")
+        assert len(frame.query(re.search("`(.*)`", str(warned[0].message))[1])) > 0
+
+
+def test_a_placeholder_that_no_row_needs_stops_no_program(snap):
+    with pytest.warns(UserWarning, match="NodeName"):
+        assert (snap.allocs.NodeID.fillna("unplaced") != "unplaced").all()
 
 
 def test_tokens_are_ids_in_the_timeline_and_names_in_the_actions(snap, events):

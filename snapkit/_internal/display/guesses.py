@@ -30,9 +30,12 @@ def has_ids(column: Any) -> bool:
     return isinstance(column.dtype, pd.StringDtype) and column.name in ID_COLUMNS
 
 
-def _refuse(mistake: str) -> None:
-    if mistake:
+def _report(column: Any, mistake: str) -> None:
+    """Refuse a filter on a column whose name hides that it has IDs. Elsewhere, the text may be a user's placeholder."""
+    if mistake and column.name in ("Node", "Token"):
         raise SnapshotError(mistake)
+    if mistake:
+        source_notes.warn(mistake, UserWarning)
 
 
 def _refusing_names(method: Callable[..., Any]) -> Any:
@@ -41,11 +44,7 @@ def _refusing_names(method: Callable[..., Any]) -> Any:
         result = method(self, pat, *args, **options)
         if not result.any():
             patterns = pat if isinstance(pat, tuple) else [getattr(pat, "pattern", pat)]
-            mistake = pattern_mistake(self._ids.name, self._ids.unique(), patterns)
-            if self._ids.name in ("Node", "Token"):  # Their names don't say that they have IDs.
-                _refuse(mistake)
-            elif mistake:  # It may be a part of a search in all columns.
-                source_notes.warn(mistake, UserWarning)
+            _report(self._ids, pattern_mistake(self._ids.name, self._ids.unique(), patterns))
         return result
 
     return match
@@ -72,13 +71,13 @@ class SeriesGuesses:
 
     def _cmp_method(self: Any, other: Any, operation: Any) -> Any:  # pandas calls it for `==` and the like
         if isinstance(other, str) and operation.__name__ in ("eq", "ne") and has_ids(self):
-            _refuse(equality_mistake(self.name, _distinct(self), [other]))
+            _report(self, equality_mistake(self.name, _distinct(self), [other]))
         return super()._cmp_method(other, operation)  # type: ignore[misc]
 
     def _refuse_names(self: Any, values: Any) -> None:
-        """Raise an error for typed values of `isin()` that are no IDs. Another column may have anything."""
+        """Report typed values of `isin()` that are no IDs. Another column may have anything."""
         if has_ids(self) and isinstance(values, list | tuple | set | frozenset):
-            _refuse(equality_mistake(self.name, _distinct(self), values))
+            _report(self, equality_mistake(self.name, _distinct(self), values))
 
     def __sub__(self: Any, other: Any) -> Any:
         result = super().__sub__(other)  # type: ignore[misc]
