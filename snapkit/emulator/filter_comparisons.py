@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.schema.types import ANY, Type, fields
 from snapkit.emulator.go import parse_bool, parse_float, parse_integer, quote, zero_value
 from snapkit.errors import SnapshotError
@@ -29,6 +30,7 @@ _PYTHON_KINDS = {bool: "bool", int: "int64", float: "float64", str: "string", li
 _SCHEMA_KINDS = {"list": "slice", "bytes": "slice", "time": "struct", "duration": "int64"}
 
 
+@hides_fields
 class Value(NamedTuple):
     """A value and its type, because Nomad compares each type in its own way."""
 

@@ -25,7 +25,7 @@ import pandas as pd
 from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_iso, format_iso_exact
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.masked import Masked, as_masks, items_of, real_text
+from snapkit._internal.display.masked import Masked, as_masks, as_real, items_of
 from snapkit._internal.display.text import size_text
 from snapkit._internal.schema.codec import go_duration, parse_time
 from snapkit._internal.schema.credentials import MASKED
@@ -106,7 +106,7 @@ class Column:
                 return f"{value:.1%}", None, f"{value:.6g}"
             case "number", name if name.endswith("Bytes"):
                 return size_text(value), None, f"{value:,} bytes"
-        return _cell_of_text(value)
+        return _cell_of_text(as_masks(value))
 
     def order(self, descending: bool) -> Positions:
         """Return the positions, sorted by value. The worst state is first, and rows without a value are last."""
@@ -181,14 +181,6 @@ class Column:
 def _is_mask_of(cell: Any, text: str) -> bool:
     """Whether a cell, or one of its items, is the mask of a text."""
     return any(isinstance(item, Masked) and item == text for item in items_of(cell))
-
-
-def _with_real_values(cell: Any) -> Any:
-    if isinstance(cell, list):
-        return list(map(_with_real_values, cell))
-    if isinstance(cell, dict):
-        return {key: _with_real_values(item) for key, item in cell.items()}
-    return real_text(cell)
 
 
 # -- filters
@@ -342,7 +334,7 @@ def _frame_for(condition: Condition, columns: Sequence[Column]) -> pd.DataFrame:
         if column.name in names and column.is_masked:
             own = [each for each in condition.comparisons if column.name in (each.path, each.top_field)]
             if not any("masked:" in str(each.value) for each in own):
-                compared[column.name] = pd.Series(map(_with_real_values, column.compared), dtype=object)
+                compared[column.name] = pd.Series(map(as_real, column.compared), dtype=object)
     return pd.DataFrame(compared)
 
 

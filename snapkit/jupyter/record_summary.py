@@ -12,6 +12,7 @@ import pandas as pd
 from snapkit._internal.display.dates import TIME_WITHOUT_YEAR
 from snapkit._internal.display.frame_export import with_text_masks
 from snapkit._internal.display.html import plain_line
+from snapkit._internal.display.masked import as_masks
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.health.health_tables import TONES
 from snapkit.errors import NotInSnapshotError
@@ -81,7 +82,7 @@ class Summaries:
     def _get(self, table: str, *key: str) -> dict[str, Any]:
         """Return a record, or an empty one if it is missing."""
         with suppress(NotInSnapshotError):
-            return _map_or_empty(self._snapshot.get(table, *key, reveal=self._reveal))
+            return _map_or_empty(as_masks(self._snapshot.get(table, *key, reveal=self._reveal)))
         return {}
 
     def _record_link(self, table: str, text: Any, *key: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Masks secrets in output. Equal secrets get equal masks."""
+"""Masks secrets in output. With one key, equal secrets get equal masks. Each process has its own default key."""
 
 from __future__ import annotations
 

@@ -19,7 +19,7 @@ import msgspec
 
 from snapkit._internal import text_files
 from snapkit._internal.files import read_errors
-from snapkit._internal.opaque import Opaque
+from snapkit._internal.opaque import Opaque, hides_fields
 from snapkit._internal.schema.codec import MSGSPEC_ERRORS
 from snapkit.errors import SnapshotError
 
@@ -105,6 +105,7 @@ def decrypt(key: bytes, data: bytes, associated: bytes | None = None) -> bytes |
 # -- strict parsing
 
 
+@hides_fields
 class _Blob(msgspec.Struct, forbid_unknown_fields=True):
     """An encrypted part of a root key, as the library go-kms-wrapping writes it (BlobInfo)."""
 

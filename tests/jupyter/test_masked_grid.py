@@ -76,12 +76,11 @@ CASES = [
     ("nodes", "Meta!=null", "Meta", "suwytvxz"),
     ("nodes", "Meta!=null Meta.rack~east", "", "twz"),
     ("jobs", "TaskGroups.Tasks.Env.KEY=1", "", ""),
-    # The comparison with null needs the whole field, and deep in a cell, a mask is only text.
-    ("jobs", "TaskGroups.Tasks.Env.KEY!=null TaskGroups.Tasks.Env.KEY=1", "", None),
+    ("jobs", "TaskGroups.Tasks.Env.KEY!=null TaskGroups.Tasks.Env.KEY=1", "", ""),
 ]
 
 
-def test_copied_code_gives_the_rows_of_the_grid_or_the_same_error(snap: snapkit.Snapshot) -> None:
+def test_copied_code_gives_the_rows_of_the_grid(snap: snapkit.Snapshot) -> None:
     shown, codes = [], []
     for table, filter, column, keys in CASES:
         browser = snapkit.browse(snap, at=table)
@@ -89,11 +88,8 @@ def test_copied_code_gives_the_rows_of_the_grid_or_the_same_error(snap: snapkit.
         browser.filter(filter.replace("MASK", str(snap.acl_tokens.SecretID["t"])))
         if column:
             sort_by(browser.grid, column)
-        if keys is None:
-            assert "reveal=True" in browser.grid.error, filter
-        else:
-            assert (keys_of(browser.grid), browser.grid.error) == (keys, ""), filter
-        shown.append(browser.grid.error or keys_of(browser.grid))
+        assert (keys_of(browser.grid), browser.grid.error) == (keys, ""), filter
+        shown.append(keys)
         codes.append(browser.grid.text("code"))
     done = subprocess.run(
         [sys.executable, "-c", RUN], input=json.dumps(codes), capture_output=True, text=True, check=True

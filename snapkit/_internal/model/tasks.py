@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import msgspec
 
 from snapkit._internal.model.decoding import NIL
+from snapkit._internal.opaque import hides_fields
 
 
 class ConstraintSpec(
@@ -85,12 +86,14 @@ class Lifecycle(msgspec.Struct, gc=False):
     Sidecar: bool = False
 
 
+@hides_fields
 class Template(msgspec.Struct, gc=False):
     EmbeddedTmpl: str = ""
     LeftDelim: str = ""
     RightDelim: str = ""
 
 
+@hides_fields
 class SecretBlock(msgspec.Struct, gc=False):
     Provider: str = ""
     Path: str = ""

@@ -19,6 +19,7 @@ from typing import Any, BinaryIO, NamedTuple
 import fastcrc
 
 from snapkit._internal.files import open_regular, path_exists, read_errors
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.raftlog.boltdb import BoltFile, read_bucket, read_consistently
 from snapkit.errors import ArchiveError
 
@@ -81,6 +82,7 @@ def unlisted(folder: Path, listed: Collection[Segment]) -> list[Segment]:
     return sorted((each for each in on_disk if each.path.name not in listed_names), key=lambda segment: segment.id)
 
 
+@hides_fields
 class SegmentContent(NamedTuple):
     """The entries of a segment whose checksums are valid."""
 

@@ -16,6 +16,7 @@ from typing import NamedTuple
 import msgspec
 
 from snapkit._internal.model.decoding import decoded
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, Mask, pick, split_map
 from snapkit._internal.time_units import unix_nanoseconds
 from snapkit.analysis.access.token_search import TokenSearch
@@ -27,6 +28,7 @@ TOKENS, ROLES, POLICIES = ACL_TABLES = ("acl_tokens", "acl_roles", "acl_policies
 _TIMES = dict.fromkeys(("CreateTime", "ModifyTime", "SubmitTime"))
 
 
+@hides_fields
 class Version(NamedTuple):
     """A version of an object. All versions of a job have the table `jobs`, and the job's key."""
 

@@ -16,6 +16,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from snapkit._internal.model.statuses import UNRESPONSIVE_NODE
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.raftlog.requests import field_of
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit._internal.schema.codec import entries, maps, pack, pick, text_field, unpack
@@ -211,6 +212,7 @@ def _node_status(node: bytes) -> str:
 # -- in a Raft log
 
 
+@hides_fields
 class _Version(NamedTuple):
     """A node as a registration or a snapshot has it."""
 

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgspec
 
 from snapkit._internal.display.frames import typed_frame
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.schema.codec import (
     EMPTY_MAP,
     FIELDS,
@@ -111,6 +112,7 @@ def by_field(snapshot: Snapshot) -> pd.DataFrame:
     return frame.set_index(["Table", "Path"])
 
 
+@hides_fields
 class _Column(NamedTuple):
     """The values of one field, or of all items of lists or maps, in many records.
 

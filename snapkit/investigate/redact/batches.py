@@ -11,6 +11,7 @@ from collections.abc import Set as AbstractSet
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.schema.codec import Buffer, pack, text, unpack
 from snapkit._internal.schema.task_events import EventMasker
 from snapkit._internal.schema.types import BY_BYTE, type_name
@@ -23,6 +24,7 @@ from snapkit.investigate.redact.structs import StructRedactor
 from snapkit.investigate.redact.values import ValueRedactor
 
 
+@hides_fields
 class Batch(NamedTuple):
     """Consecutive records of one type."""
 

@@ -24,6 +24,7 @@ from typing import Any, NamedTuple, TypeAlias
 import msgspec
 from msgspec import UNSET, Raw
 
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.schema.codec import FIELDS, ITEMS, MSGSPEC_ERRORS, Buffer, is_list, is_map, pack, unpack
 from snapkit._internal.schema.types import BY_BYTE, Type, fields
 from snapkit.errors import RecordError
@@ -43,6 +44,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _Result: TypeAlias = tuple[Buffer, Sequence[tuple[str, int]]]
 
 
+@hides_fields
 class _Field(NamedTuple):
     """A field, the items of its list or map, or a record."""
 

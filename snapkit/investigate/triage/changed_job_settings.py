@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.actions import Action
 from snapkit.analysis.records.changed_fields import split_path
@@ -23,6 +24,7 @@ _REVISION = re.compile(
 )
 
 
+@hides_fields
 class ChangedSetting(NamedTuple):
     """A field that a new version of a job changed. Match `field`, never `path`, which has names that users chose."""
 

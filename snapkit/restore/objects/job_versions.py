@@ -6,12 +6,14 @@ from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from typing import Any, NamedTuple
 
+from snapkit._internal.opaque import hides_fields
 from snapkit.errors import RecordError
 from snapkit.snapshot import Snapshot
 
 _SUBMITTED = ("Source", "Format", "Variables", "VariableFlags")
 
 
+@hides_fields
 class SubmittedVersion(NamedTuple):
     """The oldest version in a snapshot that has a certain job file."""
 

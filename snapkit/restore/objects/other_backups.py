@@ -14,6 +14,7 @@ from typing import NamedTuple
 from snapkit._internal.display.text import counted, key_text, listed
 from snapkit._internal.model.acl import Role
 from snapkit._internal.model.decoding import decoded
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.progress import phase
 from snapkit._internal.schema.codec import Buffer
 from snapkit.analysis.records.changed_fields import changes_of
@@ -32,6 +33,7 @@ MAX_DETAILED = 3  # sentences that name objects. One more names the remaining ba
 MAX_LISTED = 5
 
 
+@hides_fields
 class _Version(NamedTuple):
     """An object as one backup has it."""
 

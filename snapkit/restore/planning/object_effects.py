@@ -95,7 +95,7 @@ def effects(live: Snapshot, backup: Snapshot) -> list[Effect]:
     # by object: path, and text in the ID
     paths: defaultdict[tuple[str, Any], list[tuple[str, str]]] = defaultdict(list)
     row: Any
-    for row in changes.fields.itertuples():
+    for row in changes._fields_frame.itertuples():
         if row.Path == "Hash" or (row.Table in _RUNTIME and _RUNTIME[row.Table].match(row.Path)):
             continue  # servers compute hashes from the other fields
         paths[row.Table, row.Key].append((row.Path, _text_in_plan_id(row.Path, row.Before, row.After)))

@@ -331,7 +331,7 @@ def test_a_pattern_that_pandas_would_apply_to_the_masks_is_refused():
     ):
         with pytest.raises(snapkit.SnapshotError, match="reveal=True"):
             ask()
-    assert jobs.replace("^job", "", regex=True).ID.tolist() == list("01234567")
+    assert jobs.replace({"ID": "^job"}, "", regex=True).ID.tolist() == list("01234567")
     assert list(jobs.set_index("Meta.rack").filter(like="Vers")) == ["Version"]
 
 
@@ -364,7 +364,7 @@ def test_masks_that_are_text_are_found_but_not_joined():
     assert exported.c.isin(racks.c).all()
     assert racks.c.isin(exported.c).all()
     for left, right in ((racks, exported), (exported, racks)):
-        with pytest.raises(snapkit.SnapshotError, match=r"plain\(\)"):
+        with pytest.raises(snapkit.SnapshotError, match="join by an ID"):
             left.merge(right, on="c")
 
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.schema.codec.packing import MAX_DEPTH, key_name
 from snapkit._internal.schema.masking import entry_type, hides_items, is_container
 from snapkit._internal.schema.types import ANY, Field, Type, fields
 from snapkit.errors import RecordError
 
 
+@hides_fields
 class Item(NamedTuple):
     """An item of a struct, a map or a list."""
 
@@ -38,6 +40,7 @@ def items_of(value: Any, type_: Type) -> Iterator[Item]:
                 yield Item(name, key, item, field.type, field)
 
 
+@hides_fields
 class Leaf(NamedTuple):
     """A value in a record that contains no other values."""
 

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 from snapkit._internal.display.text import listed
 from snapkit._internal.model.acl import Policy, Role
 from snapkit._internal.model.decoding import read
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.time_units import unix_nanoseconds
 from snapkit.analysis.access.acl import ANONYMOUS
 from snapkit.analysis.access.holder_permissions import Access
@@ -54,6 +55,7 @@ class Stage(Enum):
     OMITTED = auto()  # it never comes back
 
 
+@hides_fields
 class Item(NamedTuple):
     """An object that the lock-out has removed, and what happens to it next."""
 

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.model.acl import BindingRule, Policy, Role, Token
 from snapkit._internal.model.decoding import decode_record
+from snapkit._internal.opaque import hides_fields
 from snapkit._internal.schema.credentials import mask_credentials
 from snapkit.analysis.access.lock_out_tokens import run_of
 from snapkit.analysis.records.packed import Key, index_of, json_of
@@ -33,6 +34,7 @@ _DEFAULT_LOGIN_NAME = "${auth_method_type}-${auth_method_name}"
 _CLAIM = re.compile(r"\$\{[^{}]*\}")
 
 
+@hides_fields
 @dataclass(frozen=True)
 class AclObject:
     """One version of a token, a binding rule or a policy."""
