@@ -13,7 +13,7 @@ PASSWORDS = [
 ]
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("query", ["", "?sig=Zq8", "?by=ann@example.com&sig=Zq8"])
 @pytest.mark.parametrize("password", PASSWORDS)
 def test_a_source_is_shown_without_its_login_and_query(password: str, query: str) -> None:

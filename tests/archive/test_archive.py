@@ -192,6 +192,7 @@ def test_a_stream_that_returns_short_reads_is_read(piece: int) -> None:
 # -- sources
 
 
+@pytest.mark.runs("ci")
 def test_every_kind_of_source_gives_the_same_archive(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     data = forge.archive(STATE)
     path = tmp_path / "a.snap"
@@ -231,6 +232,7 @@ def test_a_pipe_is_read() -> None:
         assert read(file)[1] == STATE
 
 
+@pytest.mark.runs("ci")
 def test_progress_ends_at_the_size_of_the_file(tmp_path: Path) -> None:
     path = tmp_path / "a.snap"
     path.write_bytes(forge.archive(STATE + forge.record(69, os.urandom(700_000).hex())))
@@ -663,6 +665,7 @@ def test_a_decompression_bomb_is_refused() -> None:
 # -- only meta.json
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_read_meta_reads_only_the_beginning_of_the_archive(archive: str) -> None:
     with path_of(archive).open("rb") as file:
@@ -672,6 +675,7 @@ def test_read_meta_reads_only_the_beginning_of_the_archive(archive: str) -> None
     assert stream.tell() <= 4096
 
 
+@pytest.mark.runs("always", cases=8)
 @pytest.mark.parametrize(
     ("data", "kind"),
     [

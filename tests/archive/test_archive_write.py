@@ -26,6 +26,7 @@ def write(target: Path, state: bytes = STATE, **kwargs: bool) -> bytes:
     return target.read_bytes()
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_writing_what_was_read_gives_the_same_tar(archive: str, tmp_path: Path) -> None:
     """Only the times of the members and the order of the checksums may differ."""
@@ -73,6 +74,7 @@ def test_the_file_has_the_same_layout_as_go_s(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == [tmp_path / "a.snap"]
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("size", [0, 1, 511, 512, 513, 1_000_000])
 def test_a_state_of_any_size_can_be_read_again(size: int, tmp_path: Path) -> None:
     state = b"\x80" * size
@@ -112,6 +114,7 @@ def test_members_have_the_time_of_the_snapshot(tmp_path: Path) -> None:
     assert {info.mtime for info, _ in forge.untar(write(tmp_path / "a.snap"))} == {1_795_471_701}
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("snapshot_id", ["", "x", "1-1-", "1-1-abc", "2-77-" + "9" * 15, "2-77-" + "9" * 400, "1-1-²"])
 def test_an_id_without_a_valid_time_is_accepted(snapshot_id: str, tmp_path: Path) -> None:
     container.write(tmp_path / "a.snap", {"ID": snapshot_id}, [STATE], len(STATE))

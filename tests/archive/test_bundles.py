@@ -31,6 +31,7 @@ def names_in(folder):
     return sorted(file.path.rpartition("/")[2] for file in find_backups([str(folder)], BackupAccess(b"")).backups)
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ["consul-first", "jobs-first", "many-files", "with-dump"])
 def test_a_script_s_bundle_is_one_good_backup(name):
     folder = SCRIPTS / "bundles" / name
@@ -40,6 +41,7 @@ def test_a_script_s_bundle_is_one_good_backup(name):
         assert snapshot.tables.Count["jobs"] == 7
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("folder", ["bundles/newest-truncated", "failed-curl"])
 @pytest.mark.parametrize("command", [["verify"], ["fleet", "check", "--now", "2026-11-09T06:00Z"]])
 def test_a_script_s_failed_save_fails(folder, command):
@@ -64,6 +66,7 @@ def test_a_copy_in_a_bundle_is_no_second_backup(other, status, tmp_path):
     assert run("verify", tmp_path).status == status
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("others", "severities"), [({"README": b"text"}, []), (OTHERS["jobs"], ["note"])])
 def test_a_bundle_with_much_other_data_has_a_note(others, severities):
     findings = snapkit.verify(bundle(others | {"state": day(1)})).finding_list
@@ -87,6 +90,7 @@ def test_only_a_likely_bundle_is_searched_to_its_end(tmp_path, monkeypatch):
     assert "Too large to search" in run("verify", tmp_path).err
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     "content",
     [b"", b"<html>502 Bad Gateway</html>", b"\x1f\x8b\x08", bundle({"consul.snap": CONSUL, "nomad.snap": b""})],
@@ -124,6 +128,7 @@ def test_two_runs_of_a_script_on_one_host_are_one_series(first, second, is_same)
     assert (series_of(f"/backups/{first}") == series_of(f"/backups/{second}")) == is_same
 
 
+@pytest.mark.runs("ci")
 def test_the_archives_of_a_client_are_no_failed_saves(tmp_path):
     settings = {"nomad.hcl": b"client {}"}
     written(tmp_path / "node-1", "backup-20261101.tgz", bundle(settings | {"nomad.snap": day(1)}))
@@ -146,6 +151,7 @@ def test_a_failed_night_in_its_own_directory_belongs_to_the_cluster(path, tmp_pa
     assert (folder / path.format(2)).exists()
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("directory", "is_apart"), [("{}", True), ("cluster-{}", True), ("2026-11-0{}", False)])
 def test_beside_one_backup_only_a_date_joins_a_failed_save_to_its_cluster(directory, is_apart, tmp_path):
     written(tmp_path / directory.format(1), "nomad.snap", b"")
@@ -194,6 +200,7 @@ def test_pruning_keeps_bundles_and_what_they_would_displace(others, suffix, patt
     assert sorted(file.stem for file in folder.iterdir()) == [f"2026-{number}" for number in range(2, 7)]
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("others", "form"),
     [

@@ -11,8 +11,6 @@ from tests.cli import run
 from tests.support.rewritten import rewritten, setting
 from tests.support.series_2_1 import of_2_1
 
-pytestmark = pytest.mark.runs("always")
-
 LARGER = setting({}, StatusDescription="x" * 4000)
 
 
@@ -64,6 +62,7 @@ def test_a_named_copy_is_no_purge(folder):
     assert snapkit.health(copy).loc[("default", "shop"), "State"] == "waiting"  # alone, it is read as it is
 
 
+@pytest.mark.runs("always")
 def test_pruning_keeps_the_original_and_names_the_copy(folder):
     shutil.copy(of_2_1("filtered-job"), folder / "2027-01-08-1614.snap")
     rewritten(of_2_1(6), folder / "2027-01-09-1612.snap", seconds_later=86_400)

@@ -35,6 +35,7 @@ def write_series(folder, name):
     ]
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", SERIES)
 def test_the_newest_backup_is_the_last_that_was_taken(name, tmp_path):
     files = write_series(tmp_path, name)
@@ -46,7 +47,7 @@ def test_the_newest_backup_is_the_last_that_was_taken(name, tmp_path):
     assert Days(files, None, serve=None).chosen.source == files[-1]
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", list(SERIES)[:5])
 def test_a_series_is_in_its_true_order(name, tmp_path):
     files = write_series(tmp_path, name)

@@ -71,6 +71,7 @@ def test_a_deep_tree_ends_in_a_result_or_one_error(depth, status, tmp_path, monk
     assert (done.status, len(done.err.replace(str(tmp_path), "")) < 300) == (status, True)
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(("name", "data"), [("a.snap.gpg", GNUPG), ("a.snap.age", AGE)], ids=["gpg", "age"])
 def test_only_a_file_of_another_tool_is_a_note_beside_a_good_backup(name, data, tmp_path):
     encrypted = written(tmp_path / "offsite", name, data)
@@ -82,6 +83,7 @@ def test_only_a_file_of_another_tool_is_a_note_beside_a_good_backup(name, data, 
     assert run("verify", good, encrypted.parent).status == 2
 
 
+@pytest.mark.runs("ci")
 def test_a_zero_filled_file_is_a_damaged_backup(tmp_path):
     written(tmp_path, "a.snapshot", day(1))
     written(tmp_path, "b.snapshot", bytes(50_000))
@@ -95,6 +97,7 @@ def test_a_dump_is_explained_in_the_result_of_its_directory(tmp_path):
         assert (done.status != 0, "can't restore the JSON dump" in done.err) == (True, True)
 
 
+@pytest.mark.runs("ci")
 def test_an_old_backup_of_another_cluster_is_refused(tmp_path):
     paths = [written(tmp_path, f"prod-{number}.snap", day(number)) for number in (2, 1)]
     paths.append(written(tmp_path, "prod-0.snap", made(HERE, START, servers="b")))

@@ -51,7 +51,7 @@ def history(chance):
     return [*backups, misdated, made(HERE, time + timedelta(days=1), index + 2, servers)]
 
 
-@pytest.mark.runs("always", cases=2)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("seed", range(20))
 def test_the_order_does_not_depend_on_names_or_modification_times(seed, tmp_path):
     chance = random.Random(seed)
@@ -127,6 +127,7 @@ def test_an_unreadable_backup_that_is_older_by_its_name_is_only_named(name, kind
     assert f"Not read: {old} (older by its name)." in " ".join(result.err.split())
 
 
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize("kind", UNREADABLE)
 @pytest.mark.parametrize("name", ["old.snap", "nomad-20990101T020000Z-100.snap", "nomad-2099-01-01.snap", "{day}.snap"])
 def test_an_unreadable_backup_that_may_be_the_newest_is_refused(name, kind, tmp_path):

@@ -53,6 +53,7 @@ def _nothing_is_left() -> Iterator[None]:
     assert pipes <= pipes_before
 
 
+@pytest.mark.runs("ci")
 @given(st.lists(st.binary(max_size=100), max_size=20), st.integers(1, 50))
 def test_all_data_arrives_in_both_directions(pieces: list[bytes], size: int) -> None:
     def produce(out: IO[bytes]) -> None:
@@ -72,6 +73,7 @@ def test_an_error_of_the_consumer_is_raised_by_write() -> None:
         consumer.write(100 * LONG)
 
 
+@pytest.mark.runs("ci")
 def test_a_consumer_that_stops_reading_early_is_an_error() -> None:
     with Consumer(lambda stream: stream.read(10)) as consumer, pytest.raises(RuntimeError, match="ended before"):
         consumer.write(100 * LONG)

@@ -40,6 +40,7 @@ def test_records_are_found_for_any_chunk_size(records: list[tuple[int, Any]], st
         assert list(framer.index.of_type(byte)) == [i for i, (b, _) in enumerate(packed) if b == byte]
 
 
+@pytest.mark.runs("ci")
 def test_the_header_s_byte_belongs_to_the_first_record() -> None:
     framer = frame(forge.state(forge.record(2, {"Key": "a"}), forge.record(2, {"Key": "b"}), forge.record(69, None)))
     assert [(b, t.count, t.bytes) for b, t in framer.tallies.items()] == [(2, 2, 17), (69, 1, 2)]

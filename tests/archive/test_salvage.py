@@ -176,7 +176,7 @@ def damaged(data: bytes, damage: Callable[[bytearray, random.Random], None], dic
     return bytes(spoilt)
 
 
-@pytest.mark.runs("always", cases=3)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("damage", DAMAGES)
 def test_a_damaged_archive_gives_no_altered_record(
     damage: Callable[[bytearray, random.Random], None],
@@ -417,6 +417,7 @@ def test_garbage_is_taken_neither_for_a_cut_nor_for_records(tail: bytes) -> None
     assert records(salvaged(STATE + tail)[2]) == records(STATE)[:-1]
 
 
+@pytest.mark.runs("ci")
 def test_a_salvage_stops_at_a_decompression_bomb() -> None:
     with pytest.raises(LimitError, match="decompression bomb"):
         salvaged(forge.gzipped(forge.header("state.bin", 65 << 20)) + forge.gzipped(bytes(1 << 20)) * 65)
@@ -500,6 +501,7 @@ def test_limits_stop_decompression_bombs() -> None:
     assert account.records == 2, "the last one before the damage is in doubt"
 
 
+@pytest.mark.runs("ci")
 def test_many_false_record_starts_do_not_take_forever() -> None:
     """Each of them looks like the start of a long record."""
     forged = b"\x02\x82\xa3Key\xdb\x00\x20\x00\x00" * 60_000 + bytes(1 << 21)

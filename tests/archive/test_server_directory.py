@@ -39,6 +39,7 @@ def folder(tmp_path: Path) -> Path:
     return Path(shutil.copytree(DATA / RAFT_DIRECTORIES[0], tmp_path / "copy"))
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.usefixtures("no_hang")
 @pytest.mark.parametrize("name", [archive.META, archive.STATE])
 @pytest.mark.parametrize("kind", ["pipe", "device", "link"])
@@ -54,6 +55,7 @@ def test_a_pipe_or_link_in_a_raft_folder_is_an_error(kind: str, name: str, folde
     assert "regular files" in failed(run("verify", folder))
 
 
+@pytest.mark.runs("ci")
 def test_the_name_of_a_raft_folder_can_have_any_characters(folder: Path) -> None:
     folder.rename(folder.with_name("1-²-3"))
     with snapkit.open(folder.parent) as snapshot:

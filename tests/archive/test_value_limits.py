@@ -75,6 +75,7 @@ def test_inspect_refuses_too_many_values(name, tmp_path):
     assert "Limits.values" in ran.err
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", ["one list", "many lists", "empty maps", "many records", "behind text"])
 def test_each_count_of_values_has_a_limit(name):
     with pytest.raises(LimitError, match=r"Limits\.values"):
@@ -89,6 +90,7 @@ def test_no_record_is_parsed_after_the_refusal():
         framer.close()
 
 
+@pytest.mark.runs("ci")
 def test_few_encrypted_variables_are_counted(monkeypatch):
     noise = random.Random(0)
     state = EMPTY_MAP + b"".join(b"\x16\x81\xa4Data\xda\x03\xe8" + noise.randbytes(1000) for _ in range(4000))
@@ -105,12 +107,14 @@ def test_a_save_or_restore_has_no_limit_on_values():
     assert check_archive(source).kind == "archive"
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ["one list", "many records"])
 def test_the_limit_can_be_raised(name):
     with snapkit.open(FILES[name](), limits=snapkit.Limits(values=4_000_000)) as snapshot:
         assert snapshot.tables.Count["jobs"] > 0
 
 
+@pytest.mark.runs("ci")
 def test_the_nightly_check_reports_the_file(tmp_path):
     (tmp_path / "night.snap").write_bytes(FILES["one list"]())
     ran = run("fleet", "check", tmp_path)
@@ -118,6 +122,7 @@ def test_the_nightly_check_reports_the_file(tmp_path):
     assert "2,000,000 items" in ran.out
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("file", ["every-table/every-table.snap", "v0.12.12/tuesday.snap", "v2.0.5/friday.snap"])
 def test_no_record_of_nomad_is_dense(file):
     dense = []

@@ -38,6 +38,7 @@ def test_a_file_can_be_larger_than_one_request_to_a_bucket(address, tmp_path):
         assert b"".join(PeekedStream(stream).chunks()) == content
 
 
+@pytest.mark.runs("ci")
 def test_a_final_slash_is_no_directory_on_a_web_server(address, tmp_path):
     (tmp_path / "index.html").write_bytes(path_of("v2.0.5/monday").read_bytes())
     with snapkit.open(f"{address}/") as snapshot:

@@ -3,12 +3,8 @@
 import subprocess
 import sys
 
-import pytest
-
 from tests.cli import environment
 from tests.support.ports import closed_address
-
-pytestmark = pytest.mark.runs("always")
 
 
 def test_the_error_names_the_package():

@@ -19,8 +19,6 @@ from tests.investigate.fleet.series import HERE, START, damaged, made, written
 from tests.support import forge
 from tests.support.packed_backups import NOISE, PACKINGS, bundle, day
 
-pytestmark = pytest.mark.runs("always")
-
 HEADERS = b"HTTP/1.1 200 OK\r\nContent-Type: application/octet-stream\r\n\r\n"
 
 
@@ -89,7 +87,6 @@ def directory_with(folder, data):
     return written(folder, "latest.dat", data)
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("form", FORMS)
 def test_each_form_is_found_in_a_directory(form, tmp_path):
     file = directory_with(tmp_path, FORMS[form](NEWEST))
@@ -105,7 +102,6 @@ def test_each_form_is_found_in_a_directory(form, tmp_path):
     assert "latest.dat" in json.dumps(listed)
 
 
-@pytest.mark.runs("always", cases=8)
 @pytest.mark.parametrize("container", ["gzip", "zip"])
 @pytest.mark.parametrize("form", [form for form in FORMS if form != "tar with Consul's"])
 def test_each_form_is_found_behind_other_members(form, container, tmp_path):
@@ -121,7 +117,6 @@ def test_a_bundle_inside_text_is_searched(form, tmp_path):
     assert json.loads(run("inspect", tmp_path, "--json").out)["Meta"]["Index"] == 102
 
 
-@pytest.mark.runs("ci")
 def test_a_full_block_of_bzip2_is_read_inside_other_wrappers(tmp_path):
     compressed = PACKINGS["bzip2"](backup_of_size(1_200_000))
     key = pyrage.x25519.Identity.generate()
@@ -131,6 +126,7 @@ def test_a_full_block_of_bzip2_is_read_inside_other_wrappers(tmp_path):
     assert [found.headers[file.path].meta["Index"] for file in found.backups] == [102, 102]
 
 
+@pytest.mark.runs("always")
 def test_base64_is_recognised_wherever_its_beginning_ends():
     data = certutil(day(2))
     assert len(data) < HEAD
@@ -146,6 +142,7 @@ def test_compressed_backups_are_good_in_the_report(tmp_path):
     assert run("report", tmp_path, "--json").status == 0
 
 
+@pytest.mark.runs("always")
 def test_a_wrapper_hides_no_damage(tmp_path):
     written(tmp_path, "2.snap.gz", gzip.compress(damaged(NEWEST)))
     with pytest.raises(SourceError, match="No backup is intact"):

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.runs("always")
 HEADERS = b"HTTP/1.1 200 OK\r\nContent-Type: application/x-gzip\r\n\r\n"
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("wrap", "is_good"),
     [

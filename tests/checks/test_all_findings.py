@@ -27,6 +27,7 @@ def places(findings: list[dict[str, str]]) -> list[str]:
     return [finding["place"] for finding in findings if finding["check"] == CHECK]
 
 
+@pytest.mark.runs("ci")
 def test_the_result_has_all_findings() -> None:
     report = snapkit.verify(DAMAGED)
     expected = [f"state.bin record {number} (Job)" for number in range(1, 301)]
@@ -45,6 +46,7 @@ def test_each_display_says_what_it_omits() -> None:
     assert (CHECK, "And 295 more.") in [row[1:3] for row in findings_table("", report.finding_list).rows]
 
 
+@pytest.mark.runs("ci")
 def test_a_limit_changes_the_list_and_the_text_but_not_the_counts() -> None:
     report = snapkit.verify(DAMAGED, most=50)
     assert len(places(report.to_json()["findings"])) == 51
@@ -52,6 +54,7 @@ def test_a_limit_changes_the_list_and_the_text_but_not_the_counts() -> None:
     assert report.summary == snapkit.verify(DAMAGED).summary
 
 
+@pytest.mark.runs("ci")
 def test_an_evidence_log_has_the_first_findings_and_the_total(tmp_path: Path) -> None:
     (tmp_path / "backups").mkdir()
     path, log = tmp_path / "backups" / "odd.snap", tmp_path / "evidence.jsonl"
@@ -63,6 +66,7 @@ def test_an_evidence_log_has_the_first_findings_and_the_total(tmp_path: Path) ->
     assert json.loads(log.read_text())["sources"][0]["report"]["counts"] == report.to_json()["counts"]
 
 
+@pytest.mark.runs("ci")
 def test_a_hostile_file_cannot_fill_the_memory_with_findings(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(checks, "MAX_LISTED", 100)
     report = snapkit.verify(DAMAGED)

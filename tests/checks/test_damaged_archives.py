@@ -33,6 +33,7 @@ def new_findings(name: str) -> list[Finding]:
     return [f for f in verify(damaged(damage)).finding_list if (f.check, f.place, f.message) not in base]
 
 
+@pytest.mark.runs("always", cases=214)
 @pytest.mark.parametrize("name", [damage.name for damage in DAMAGES])
 def test_each_damage_is_found_first_by_its_own_check(name: str) -> None:
     found = new_findings(name)

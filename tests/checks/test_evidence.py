@@ -84,6 +84,7 @@ def five(log: Path, snap: Path) -> Path:
 # -- the content of an entry
 
 
+@pytest.mark.runs("ci")
 def test_an_entry_has_the_file_its_hashes_the_arguments_and_the_findings(log: Path, snap: Path) -> None:
     report = report_of(snap)
     written = add(log, report, target="1.6.2", fail_on="error")
@@ -105,6 +106,7 @@ def test_an_entry_has_the_file_its_hashes_the_arguments_and_the_findings(log: Pa
     assert "\x1b" not in source["report"]["findings"][0]["message"]
 
 
+@pytest.mark.runs("ci")
 def test_the_file_is_private_and_equal_for_equal_reports(log: Path, snap: Path) -> None:
     logs = [log.with_name(name) for name in ("one", "two")]
     for log in logs:
@@ -113,6 +115,7 @@ def test_the_file_is_private_and_equal_for_equal_reports(log: Path, snap: Path) 
     assert logs[0].read_bytes() == logs[1].read_bytes()
 
 
+@pytest.mark.runs("ci")
 def test_each_entry_contains_the_hash_of_the_previous_one(five: Path) -> None:
     previous = GENESIS
     for number, line in enumerate(five.read_bytes().splitlines(keepends=True), 1):
@@ -131,6 +134,7 @@ def test_credentials_in_addresses_are_removed(log: Path, secret: str) -> None:
     assert entry["sources"][0]["files"] == []
 
 
+@pytest.mark.runs("ci")
 def test_a_raft_directory_is_recorded_with_the_hashes_of_its_files(log: Path) -> None:
     copy = sorted((DATA / "v2.0.5" / "raft-snapshots").iterdir())[-1]
     add(log, report_of(copy), report_of(copy.parent))
@@ -140,6 +144,7 @@ def test_a_raft_directory_is_recorded_with_the_hashes_of_its_files(log: Path) ->
     assert first["files"][1]["sha256"] == first["members"][0]["sha256"]
 
 
+@pytest.mark.runs("ci")
 def test_a_change_to_the_raft_log_of_a_data_directory_is_detected(log: Path, tmp_path: Path) -> None:
     server = Path(shutil.copytree(DATA / "who-did-it" / "server", tmp_path / "copy" / "server"))
     add(log, report_of(server))
@@ -215,6 +220,7 @@ def test_a_server_without_a_raft_snapshot_is_recorded(log: Path, tmp_path: Path)
     assert kinds(log) == ["file-altered"]
 
 
+@pytest.mark.runs("ci")
 def test_a_file_that_changed_after_the_check_is_refused(log: Path, snap: Path) -> None:
     report = report_of(snap)
     shutil.copyfile(path_of("v2.0.5/tuesday"), snap)
@@ -223,6 +229,7 @@ def test_a_file_that_changed_after_the_check_is_refused(log: Path, snap: Path) -
     assert not log.exists()
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.skipif(sys.platform != "linux", reason="macOS refuses such a name")
 def test_a_file_name_that_is_not_utf8_works(log: Path, snap: Path, tmp_path: Path) -> None:
     odd = tmp_path / os.fsdecode(b"gr\xfcn\x1b.snap")
@@ -323,6 +330,7 @@ def test_only_an_anchor_detects_a_complete_replacement(five: Path, snap: Path) -
         check(five, anchor="abc")
 
 
+@pytest.mark.runs("ci")
 def test_a_killed_writer_does_not_break_the_chain(five: Path, snap: Path) -> None:
     copy = copy_of_newest(five)
     before, data = copy.read_bytes(), five.read_bytes()
@@ -343,6 +351,7 @@ def test_evidence_can_continue_in_a_new_file(five: Path, snap: Path) -> None:
     assert kinds(five) == []
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("content", [b"", b"hello", b"{}\n", b'{"schema":"snapkit.journal/1"}\n'])
 def test_another_file_is_refused_and_not_changed(content: bytes, log: Path, snap: Path) -> None:
     log.write_bytes(content)
@@ -366,6 +375,7 @@ def test_a_malformed_entry_is_a_problem(log: Path) -> None:
 # -- the recorded files
 
 
+@pytest.mark.runs("ci")
 def test_altered_and_missing_files_are_detected(five: Path, snap: Path) -> None:
     data = snap.read_bytes()
     snap.write_bytes(data[:-1] + b"\1")
@@ -380,6 +390,7 @@ def test_altered_and_missing_files_are_detected(five: Path, snap: Path) -> None:
     assert kinds(five) == []
 
 
+@pytest.mark.runs("ci")
 def test_files_are_found_after_they_were_moved_or_copied_with_the_evidence(tmp_path: Path) -> None:
     """The files at the new place count, even if the old ones still exist."""
     folder, moved, copied = (tmp_path / name for name in ("a", "b", "c"))
@@ -408,6 +419,7 @@ def tree(tmp_path: Path) -> Path:
     return tmp_path / "a/tree"
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("left_out", "missing"),
     [("nothing", []), ("friday.snap", ["friday"]), ("two", ["friday"]), ("*.snap", ["monday", "friday"])],
@@ -424,6 +436,7 @@ def test_no_original_stands_in_for_a_file_that_a_copy_lacks(
     assert all(Path(problem.place).is_relative_to(copy) for problem in problems)
 
 
+@pytest.mark.runs("ci")
 def test_a_log_that_was_moved_alone_says_that_it_checks_the_originals(tree: Path, tmp_path: Path) -> None:
     log = shutil.copytree(tree / "logs", tmp_path / "far/far/away/logs") / "evidence.jsonl"
     with pytest.warns(SeriesWarning, match="original paths"):
@@ -452,6 +465,7 @@ def test_a_link_can_move_on_while_its_earlier_targets_stay(log: Path, snap: Path
     assert kinds(log) == ["file-altered"]
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.skipif(sys.platform == "win32", reason="Symbolic links need a privilege on Windows")
 def test_a_file_that_became_a_link_to_another_backup_is_altered(log: Path, snap: Path) -> None:
     add(log, report_of(snap))
@@ -460,6 +474,7 @@ def test_a_file_that_became_a_link_to_another_backup_is_altered(log: Path, snap:
     assert kinds(log) == ["file-altered"]
 
 
+@pytest.mark.runs("ci")
 def test_evidence_of_earlier_versions_finds_a_moved_file_by_its_name(tmp_path: Path, snap: Path, log: Path) -> None:
     """Earlier versions recorded no relative path, and wrote into the folder of the snapshot."""
     add(log, report_of(snap))
@@ -520,6 +535,7 @@ def test_several_writers_create_a_single_chain(log: Path, snap: Path, processes:
     assert kinds(log) == []
 
 
+@pytest.mark.runs("ci")
 def test_a_writer_waits_only_for_a_limited_time(five: Path, snap: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(evidence, "TIMEOUT", 0.05)
     with ChainWriter(five, EVIDENCE), pytest.raises(ChainError, match="Another process is writing"):

@@ -16,6 +16,7 @@ def deletions(source):
     return {finding.place.removeprefix("table ") for finding in findings if finding.check == "state.deletion"}
 
 
+@pytest.mark.runs("ci")
 def test_a_cell_folds_the_notes():
     report = snapkit.verify(path_of("v2.0.5/thursday").read_bytes())
     visible, _, folded = report._repr_html_().partition("<details>")
@@ -25,12 +26,14 @@ def test_a_cell_folds_the_notes():
     assert "state.deletion" in folded
 
 
+@pytest.mark.runs("ci")
 def test_a_copy_does_not_look_like_a_healthy_backup(tmp_path):
     snapkit.redact_snapshot(path_of("v2.0.5/thursday"), tmp_path / "copy.snap")
     visible = snapkit.verify(tmp_path / "copy.snap")._repr_html_().partition("<details>")[0]
     assert "archive.copy" in visible
 
 
+@pytest.mark.runs("ci")
 def test_the_notes_of_a_preflight_stay_visible():
     report = snapkit.verify(path_of("v2.0.5/thursday").read_bytes())
     visible = replace(report, levels=("preflight",))._repr_html_().partition("<details>")[0]

@@ -27,6 +27,7 @@ def disk(tmp_path):
     return folder
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("target", "severity"), [(None, "warning"), (NEWER, "warning"), ("1.11.3", "error")])
 def test_an_unknown_request_is_an_error_only_for_a_known_release(disk, target, severity):
     report = snapkit.verify(disk, target)

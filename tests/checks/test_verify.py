@@ -123,6 +123,7 @@ def test_a_real_archive_is_ok_and_each_finding_has_an_explanation(archive: str, 
     assert found == EXPECTED_FINDINGS[archive]
 
 
+@pytest.mark.runs("ci")
 def test_the_generated_archive_is_ok_but_has_broken_references(private: Callable[[str], Path]) -> None:
     report = verify(private("every-table/every-table"))
     assert report.ok
@@ -138,6 +139,7 @@ def test_the_generated_archive_is_ok_but_has_broken_references(private: Callable
     }
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("folder", RAFT_DIRECTORIES)
 def test_raft_directories_are_ok(folder: str) -> None:
     report = verify(DATA / folder)
@@ -156,6 +158,7 @@ def test_with_a_keystore_there_are_no_warnings_about_keys(cluster: str) -> None:
 # -- options
 
 
+@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize(
     ("archive", "target", "checks"),
     [
@@ -177,6 +180,7 @@ def test_a_target_accepts_only_the_types_that_it_knows(archive: str, target: str
     assert report.target == target
 
 
+@pytest.mark.runs("ci")
 def test_a_record_type_is_named_with_all_releases_that_have_it() -> None:
     report = verify(path_of("v1.8.4/tuesday"), "1.7.2")
     messages = [finding.message for finding in report.finding_list if finding.check == "target.unknown-type"]
@@ -220,6 +224,7 @@ def test_capabilities_that_the_target_does_not_know_are_a_warning() -> None:
         assert "target.unknown-capability" not in {f.check for f in verify(data, target).finding_list}
 
 
+@pytest.mark.runs("ci")
 def test_a_digest_is_checked(private: Callable[[str], Path]) -> None:
     path = private("v2.0.5/monday")
     right = hashlib.sha256(path.read_bytes())
@@ -229,6 +234,7 @@ def test_a_digest_is_checked(private: Callable[[str], Path]) -> None:
     assert findings_of(verify(path, digest="0" * 64), "error") == {("archive.digest", "")}
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("kind", ["URL", "stream"])
 def test_the_digest_of_a_source_that_is_read_only_once_is_checked(kind: str) -> None:
     def errors(digest: str) -> set[tuple[str, str]]:
@@ -239,11 +245,13 @@ def test_the_digest_of_a_source_that_is_read_only_once_is_checked(kind: str) -> 
     assert errors("0" * 64) == {("archive.digest", "")}
 
 
+@pytest.mark.runs("ci")
 def test_a_file_is_not_copied_for_its_digest(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("snapkit.archive.source.Spool", None)
     assert verify(FRIDAY, digest=hashlib.sha256(FRIDAY.read_bytes()).hexdigest()).ok
 
 
+@pytest.mark.runs("ci")
 def test_a_server_restores_no_bare_state_but_the_archive_that_snapkit_writes_of_it(tmp_path: Path) -> None:
     """Nomad 2.0.5 answers `gzip: invalid header` to the first, and restores the second."""
     with snapkit.open(FRIDAY) as friday:
@@ -268,12 +276,14 @@ def test_against_accepts_the_lower_term_of_new_servers() -> None:
     assert "archive.against" in {f.check for f in verify(before, against=FRIDAY).finding_list}
 
 
+@pytest.mark.runs("ci")
 def test_an_open_snapshot_given_as_against_stays_open() -> None:
     with snapkit.open(path_of("v2.0.5/monday")) as monday:
         verify(FRIDAY, against=monday)
         assert list(monday.objects("jobs"))
 
 
+@pytest.mark.runs("ci")
 def test_the_age_is_reported_on_request(private: Callable[[str], Path]) -> None:
     path = private("v2.0.5/monday")
     with snapkit.open(path) as snap:
@@ -295,6 +305,7 @@ def test_a_file_that_others_can_read_is_reported(private: Callable[[str], Path],
     assert f"Other users can read {path}" in finding.message
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("level", LEVELS)
 def test_a_level_runs_its_own_checks_and_those_before_it(level: str) -> None:
     damaged = with_records(forge.record(0, {"ID": 5}))
@@ -324,6 +335,7 @@ def test_a_missing_file_is_an_error_and_any_content_gives_a_report(tmp_path: Pat
         assert "records" not in report.levels, "none could be looked at"
 
 
+@pytest.mark.runs("ci")
 def test_long_lists_of_findings_are_shortened() -> None:
     def elsewhere(alloc: dict[bytes, Any]) -> bool:
         alloc[b"NodeID"] = b"gone"
@@ -350,6 +362,7 @@ def test_unreadable_records_are_counted_but_only_some_are_listed() -> None:
     assert found[-1].message == "found 50 times; the first 2 are listed"
 
 
+@pytest.mark.runs("ci")
 def test_the_findings_are_a_dataframe() -> None:
     frame = verify(path_of("v2.0.5/thursday")).findings
     assert list(frame.columns) == ["Check", "Severity", "Place", "Message", "Advice"]
@@ -401,6 +414,7 @@ def test_every_record_is_checked_once_for_any_chunk_size(sizes: list[int]) -> No
     assert verify(Dribble(state, sizes), most=100).finding_list == whole.finding_list
 
 
+@pytest.mark.runs("ci")
 def test_levels_without_record_checks_decode_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     def take(*_: object) -> None:
         raise AssertionError("decodes")
@@ -474,11 +488,13 @@ def new_in(data: bytes) -> set[str]:
     return {check for check, _ in found}
 
 
+@pytest.mark.runs("ci")
 def test_the_valid_fields_of_an_invalid_record_count() -> None:
     """The node has an invalid name, but its allocations still refer to an existing node."""
     assert new_in(with_each("nodes", Name=5, ModifyIndex=-1, CreateIndex=2**40)) == {"state.field-type"}
 
 
+@pytest.mark.runs("ci")
 def test_a_record_with_invalid_utf8_is_checked_like_any_other() -> None:
     assert new_in(with_each("jobs", Name=b"\xff")) == {"state.text"}
     assert new_in(with_each("jobs", Name=b"\xff", Stop=5)) == {"state.field-type"}
@@ -486,6 +502,7 @@ def test_a_record_with_invalid_utf8_is_checked_like_any_other() -> None:
     assert {"state.text", "refs.job-namespace", "refs.job-summary", "refs.periodic-launch"} <= elsewhere
 
 
+@pytest.mark.runs("ci")
 def test_a_time_beyond_the_range_of_nanoseconds_is_reported() -> None:
     found = verify(with_each("nodes", StatusUpdatedAt=2**36)).finding_list
     messages = {f.message for f in found if f.check == "state.time-future"}
@@ -501,6 +518,7 @@ def test_the_columns_of_each_check_exist(check: Check) -> None:
         assert set(names) <= set(fields(BY_TABLE[table].struct))
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("check", list(CHECKS))
 def test_each_check_is_documented(check: str) -> None:
     declared = CHECKS[check]

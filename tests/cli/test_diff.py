@@ -15,8 +15,6 @@ from tests.support.shells import quoted
 from ..conftest import path_of
 from . import failed, output_of, run, spawn
 
-pytestmark = pytest.mark.runs("always")
-
 TUESDAY, WEDNESDAY = path_of("v2.0.5/tuesday"), path_of("v2.0.5/wednesday")
 
 
@@ -60,6 +58,7 @@ def test_equal_snapshots_have_exit_status_0() -> None:
     assert json.loads(output_of("diff", "--json", TUESDAY, TUESDAY))["same"] is True
 
 
+@pytest.mark.runs("always")
 def test_differences_have_exit_status_1() -> None:
     lines = differs("--all", TUESDAY, WEDNESDAY).splitlines()
     assert lines[0] == f"--- {TUESDAY}: 2026-11-23 22:08:54 UTC, index 136"
@@ -85,6 +84,7 @@ def test_an_unreadable_snapshot_has_exit_status_2(tmp_path: Path) -> None:
     assert "There is no table 'jbos'. Did you mean jobs" in failed(run("diff", TUESDAY, WEDNESDAY, "--table", "jbos"))
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("arguments", "told"),
     [
@@ -170,14 +170,12 @@ def test_diff_compares_with_a_live_cluster(monkeypatch: pytest.MonkeyPatch) -> N
         assert "no differences" in output_of("diff", WEDNESDAY, "--live", "--stale").splitlines()[-1]
 
 
-@pytest.mark.runs("ci")
 def test_a_separate_process_has_the_same_exit_status() -> None:
     assert run("diff", TUESDAY, TUESDAY).status == 0
     ran = spawn("diff", TUESDAY, WEDNESDAY)
     assert (ran.status, ran.err) == (1, "")
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize(("options", "stream"), [([], "out"), (["--json"], "err")])
 def test_the_summary_warns_of_another_cluster_and_of_the_wrong_order(options: list[str], stream: str) -> None:
     def warnings_of(a: Path, b: Path) -> str:
@@ -193,7 +191,6 @@ def test_the_summary_warns_of_another_cluster_and_of_the_wrong_order(options: li
 THURSDAY, FRIDAY = path_of("v2.0.5/thursday"), path_of("v2.0.5/friday")
 
 
-@pytest.mark.runs("ci")
 def test_json_and_html_have_the_actions_in_between() -> None:
     ran = run("diff", TUESDAY, WEDNESDAY, THURSDAY, "--json")
     document = json.loads(ran.out)

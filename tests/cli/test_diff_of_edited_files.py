@@ -24,7 +24,6 @@ def edited(target, table, old, new):
     return target
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("table", "field", "old", "new"),
     [

@@ -42,7 +42,7 @@ def share(monkeypatch):
     monkeypatch.setattr(Path, "chmod", lambda *_: None)
 
 
-@pytest.mark.runs("always", cases=5)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.usefixtures("friday", "share")
 @pytest.mark.parametrize(
     ("words", "warnings"),
@@ -94,7 +94,7 @@ def test_only_a_private_mount_with_made_up_modes_is_exempt(monkeypatch, kind, op
     assert file_privacy.mode_if_shared(mounts) == expected
 
 
-@pytest.mark.runs("always", cases=2)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("given", ["case/out", "case"])
 @pytest.mark.parametrize(
     ("directory", "state", "warns"), [(0o755, 0o644, True), (0o755, 0o640, False), (0o700, 0o644, False)]
@@ -123,7 +123,7 @@ def has_warning(path):
     return any(finding.check == "archive.mode" for finding in snapkit.verify(path, level="archive").finding_list)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("mode", "warns"), [(0o700, False), (0o750, False), (0o744, False), (0o711, True), (0o755, True)]
 )

@@ -21,7 +21,7 @@ def _backups(tmp_path, monkeypatch):
     Path("backups/cut.snap").write_bytes(THURSDAY.read_bytes()[:12_000])
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("name", "status"), [("cut", 1), ("good", 0), ("missing", 2)])
 def test_verify_keeps_its_status(closed_pipe, name, status):
     assert run("verify", f"backups/{name}.snap", stdout=closed_pipe).status == status
@@ -51,7 +51,6 @@ def test_following_a_log_ends(closed_pipe):
         assert run("log", shared("data") / "who-did-it/server", "--follow", stdout=closed_pipe).status == 0
 
 
-@pytest.mark.runs("always")
 def test_a_plan_that_nobody_has_read_can_not_be_confirmed(friday, closed_pipe):
     words = ("recover", THURSDAY, "jobs/payments/payments")
     typed = f"{friday.address}\n".encode()

@@ -37,7 +37,6 @@ def mixed(tmp_path):
     return folder
 
 
-@pytest.mark.runs("always")
 def test_the_cluster_id_rules_out_the_newer_backup_of_another_cluster(mixed):
     with live(ACCIDENTS / "3.snap"):
         result, err = preview(mixed, "jobs/pay/bank", "variables/pay/nomad/jobs/bank")
@@ -102,7 +101,7 @@ def test_the_backups_with_more_or_another_version_are_named(objects, expected, t
     assert found(run("recover", ACCIDENTS, *objects, "--to", tmp_path).err) == expected
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("selection", [["jobs/store/*"], ["--changed", "jobs"]])
 def test_jobs_that_were_purged_before_the_newest_backup_are_named_and_not_written(selection):
     with live(RELEASES / "3.snap") as client:

@@ -47,7 +47,7 @@ def hanging(folder: Path, *arguments: str) -> subprocess.Popen[str]:
     return process
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_leaves_no_file(number: signal.Signals, tmp_path: Path) -> None:
     process = hanging(tmp_path)

@@ -86,7 +86,6 @@ def smb(monkeypatch):
     monkeypatch.setattr(hash_chain, "open_regular", guarded(files.open_regular))
 
 
-@pytest.mark.runs("always")
 @pytest.mark.usefixtures("friday", "smb")
 def test_a_mandatory_lock_stops_neither_a_save_nor_a_log():
     output_of("save", "backups/")
@@ -211,7 +210,7 @@ def test_a_store_on_a_full_disk_hides_neither_the_metrics_nor_the_skipped_prunin
     assert "snapkit_fleet_check_status 2" in Path("m.prom").read_text()
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("flushes", range(6))
 def test_ctrl_c_in_any_flush_of_unpack_leaves_nothing(monkeypatch, flushes):
     monkeypatch.setattr(os, "fsync", mock.Mock(side_effect=[*[None] * flushes, KeyboardInterrupt]))

@@ -38,6 +38,7 @@ def test_a_malformed_address_shows_no_password(address):
     assert not [part for part in ("Zq8", "w0rd", "888") if part in text]
 
 
+@pytest.mark.runs("ci")
 def test_an_expired_certificate_is_to_be_renewed(tmp_path):
     authority = trustme.CA()
     authority.cert_pem.write_to_path(tmp_path / "ca.pem")
@@ -48,6 +49,7 @@ def test_an_expired_certificate_is_to_be_renewed(tmp_path):
     assert error.advice.startswith("Renew")
 
 
+@pytest.mark.runs("ci")
 def test_a_missing_key_is_named_with_its_certificate(tmp_path):
     certificate, key = tmp_path / "cert.pem", tmp_path / "key.pem"
     trustme.CA().issue_cert("client").cert_chain_pems[0].write_to_path(certificate)

@@ -43,7 +43,7 @@ def test_a_backup_with_many_records_is_saved(lower, tmp_path, monkeypatch):
         snapkit.open("save.snap")
 
 
-@pytest.mark.runs("always", cases=5)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("limit", ["members", "name", "document", "total", "record", "ratio"])
 def test_another_limit_names_the_command_of_nomad(limit, lower, tmp_path, monkeypatch):
     content = samples.archive({"jobs": [{"ID": "x" * (65 << 20)}]}) if limit == "ratio" else SAMPLE

@@ -100,7 +100,7 @@ def test_save_can_encrypt_to_standard_output_and_to_a_url(
 ALTERED = LARGE[:-30] + bytes([LARGE[-30] ^ 1]) + LARGE[-29:]
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     ("answer", "kind"),
     [
@@ -127,6 +127,7 @@ def test_an_incomplete_archive_is_not_saved(
     error_of(TargetExistsError, lambda: client.save(tmp_path / "old.age", encrypt_to=TO_ME))
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("when", [1, 30])
 def test_ctrl_c_and_a_full_disk_leave_no_file(
     when: int, raw: Callable[..., Raw], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -168,7 +169,7 @@ def test_a_disk_that_fills_up_during_the_save_is_an_error(raw: Callable[..., Raw
 # -- restore
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("kind", ["path", "bytes", "stream", "url"])
 def test_restore_sends_the_decrypted_archive(kind: str, raw: Callable[..., Raw], tmp_path: Path) -> None:
     sealed = pyrage.encrypt(LARGE, [IDENTITY.to_public()])
@@ -298,6 +299,7 @@ def watch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Watch:
 linux = pytest.mark.skipif(sys.platform != "linux", reason="/proc tells of open files")
 
 
+@pytest.mark.runs("ci")
 @linux
 def test_saving_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Watch, tmp_path: Path) -> None:
     client = Client(raw(http(LARGE)).address)
@@ -309,6 +311,7 @@ def test_saving_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Wat
     fsspec.filesystem("memory").rm("/watched.age")
 
 
+@pytest.mark.runs("ci")
 @linux
 def test_restoring_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: Watch, tmp_path: Path) -> None:
     path = tmp_path / "a.age"
@@ -321,6 +324,7 @@ def test_restoring_writes_no_plain_text_to_disk(raw: Callable[..., Raw], watch: 
     assert watch.seen, "a plain one has, or this would see nothing"
 
 
+@pytest.mark.runs("ci")
 @linux
 @pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python lacks os.memfd_create()")
 def test_serving_writes_no_plain_text_to_disk(watch: Watch) -> None:

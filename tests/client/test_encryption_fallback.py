@@ -85,6 +85,7 @@ def test_a_directory_may_have_the_suffix_of_age():
     assert Path(snapkit.fetch("old.age")).read_bytes() == MONDAY
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "arguments",
     [
@@ -115,6 +116,7 @@ def test_plaintext_goes_home_if_the_working_directory_can_not_be_written(tmp_pat
     assert_kept(failed(run("save", "memory://offsite/a.snap.age")), tmp_path / "home")
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("is_file", [True, False])
 @pytest.mark.parametrize(
     ("text", "readers", "status"),
@@ -155,6 +157,7 @@ def test_recipients_are_read_once_so_they_can_come_from_a_pipe():
     assert pyrage.decrypt(Path(path).read_bytes(), [IDENTITY]) == MONDAY
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("is_file", [True, False])
 def test_an_identity_may_have_a_comment_in_a_code_page(is_file):
     text = f"# J\udcfcrgen\n{IDENTITY}\n"

@@ -70,6 +70,7 @@ FAULTS: dict[str, tuple[Faults, type[SnapshotError], str]] = {
 }
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("fault", FAULTS)
 @pytest.mark.parametrize("place", ["new", "old", "folder", "url", "snapshot"])
 def test_each_fault_has_its_error_and_changes_no_file(

@@ -25,6 +25,7 @@ from tests.support.agents import until
 pytestmark = pytest.mark.runs("always")
 
 
+@pytest.mark.runs("ci")
 def test_a_missing_binary_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.delenv("NOMAD_BIN", raising=False)
     monkeypatch.setenv("PATH", str(tmp_path))
@@ -54,6 +55,7 @@ def test_the_output_of_a_binary_that_ends_is_quoted(fake: Path) -> None:
         server.wait_for_leader()
 
 
+@pytest.mark.runs("ci")
 def test_the_server_inherits_no_addresses_or_credentials(fake: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("CONSUL_HTTP_TOKEN", "VAULT_TOKEN", "NOMAD_TOKEN", "NOMAD_ADDR", "HTTPS_PROXY", "AWS_PROFILE"):
         monkeypatch.setenv(name, "production")
@@ -66,6 +68,7 @@ def test_the_server_inherits_no_addresses_or_credentials(fake: Path, monkeypatch
     assert names <= {*INHERITED, MARK, "TMPDIR", "DOCKER_HOST", *from_shell}
 
 
+@pytest.mark.runs("ci")
 def test_an_enterprise_server_gets_its_license(fake: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("NOMAD_LICENSE", "02MV4UU43BK5")
     monkeypatch.setenv("NOMAD_LICENSE_PATH", "/etc/nomad.hclic")
@@ -74,6 +77,7 @@ def test_an_enterprise_server_gets_its_license(fake: Path, monkeypatch: pytest.M
         assert {"NOMAD_LICENSE=02MV4UU43BK5", "NOMAD_LICENSE_PATH=/etc/nomad.hclic"} <= set(server.log.splitlines())
 
 
+@pytest.mark.runs("ci")
 def test_the_server_is_configured_to_reach_nobody_and_to_admit_nobody(fake: Path) -> None:
     with IsolatedServer(fake) as server:
         config = json.loads((server.folder / "server.json").read_text())
@@ -97,6 +101,7 @@ def test_the_server_is_configured_to_reach_nobody_and_to_admit_nobody(fake: Path
     assert denied >= {"env_aws", "env_gce", "env_azure", "env_digitalocean", "consul", "vault"}
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.skipif(sys.platform != "linux", reason="/proc tells of processes")
 def test_the_end_of_the_block_ends_all_tasks_and_keeps_a_given_data_directory(fake: Path, tmp_path: Path) -> None:
     fake.write_text("#!/bin/sh\nsleep 60 &\necho $!\n")
@@ -149,6 +154,7 @@ def test_the_guard_unmounts_only_its_own_mounts_and_before_it_deletes() -> None:
     handle.assert_called_once_with(signal.SIGTERM, signal.SIG_IGN)
 
 
+@pytest.mark.runs("ci")
 def test_each_group_of_agents_has_its_own_mark(tmp_path: Path) -> None:
     with Agents(tmp_path, "nomad") as one, Agents(tmp_path, "nomad") as other:
         agent = one.add("a", {})
@@ -208,6 +214,7 @@ def test_a_kill_leaves_no_server_and_no_files(owner, tmp_path):
         assert Path(f"/proc/{pid}/cmdline").read_bytes() == b""  # a zombie, until init reaps it
 
 
+@pytest.mark.runs("ci")
 def test_after_a_kill_no_other_process_deletes_the_folder_before_the_guard(owner, tmp_path):
     """The agents still use the folder, and the guard finds their cgroups by the names in it."""
     temporary = tmp_path / "temporary"

@@ -48,7 +48,7 @@ def backup(admin):
         yield snapshot
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("fault", NOT_FOUND)
 def test_recover_replaces_no_policy_whichever_of_four_requests_are_lost(admin, proxy, client, backup, fault):
     for turns in product("x.", repeat=3):  # `x.x.` is a load balancer with one of two routes.
@@ -59,7 +59,7 @@ def test_recover_replaces_no_policy_whichever_of_four_requests_are_lost(admin, p
         assert rules_of(admin, "changed") == NARROW, turns
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("fault", NOT_FOUND)
 def test_find_repeats_a_lost_request_and_fails_without_a_route(proxy, client, fault):
     proxy.lose("GET .*", fault)
@@ -69,6 +69,7 @@ def test_find_repeats_a_lost_request_and_fails_without_a_route(proxy, client, fa
         client.find("job/web", namespace="shop")
 
 
+@pytest.mark.runs("ci")
 def test_only_a_404_without_nomads_text_costs_further_requests(proxy, client):
     assert client.find("job/none") is None
     assert len(proxy.seen) == 1
@@ -94,6 +95,7 @@ def test_a_write_that_a_proxy_answers_is_neither_written_nor_rejected(proxy, cli
     assert "rejected" not in str(caught.value)
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "path",
     [
@@ -125,6 +127,7 @@ def test_json_without_an_index_is_no_write(body):
 LOST = http(status="404 Not Found")
 
 
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize(
     ("path", "answers"),
     [

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.runs("always")
 BODIES = [b"null", b"7", b"[null]"]
 
 
+@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize("body", BODIES)
 @pytest.mark.parametrize("method", ["leader", "peers", "members", "autopilot_health", "self_token", "jobs", "nodes"])
 def test_a_typed_method_refuses_other_json(method, body):

@@ -18,6 +18,7 @@ def test_no_response_of_a_real_server_counts_as_served(raw, answer):
     assert not is_served_snapshot(snapkit.Client(raw(answer).address))
 
 
+@pytest.mark.runs("ci")
 def test_a_served_snapshot_says_so_without_a_token_or_a_leader():
     with snapkit.serve(DATA / "nightly/outage/monday.snap", faults=Faults(no_leader=True)) as cluster:
         assert is_served_snapshot(snapkit.Client(cluster.address))

@@ -36,8 +36,6 @@ from tests.conftest import error_of, path_of
 from tests.support import forge
 from tests.support.ports import closed_address, free_port
 
-pytestmark = pytest.mark.runs("always")
-
 MONDAY = path_of("v2.0.5/monday")
 #: The host name in the certificate of some tests.
 NAME = "server.global.nomad"
@@ -104,7 +102,6 @@ def assert_works(client: Client, folder: Path) -> None:
 # -- server certificates
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("by", [{"ca_cert": "ca.pem"}, {"ca_path": "ca-folder"}], ids=["file", "folder"])
 def test_a_private_ca_works(by: dict[str, str], served: Any, pem: Callable[[str], Path], tmp_path: Path) -> None:
     cluster = served(tls_cert=pem("server.pem"))
@@ -147,7 +144,6 @@ def test_a_certificate_for_another_name_needs_tls_server_name(
         assert "NOMAD_TLS_SERVER_NAME" in error.advice
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ["server.pem", "named.pem"])
 def test_skip_verify_accepts_any_certificate(
     name: str, served: Any, pem: Callable[[str], Path], tmp_path: Path
@@ -185,6 +181,7 @@ def test_environment_variables_name_certificates(served: Any, pem: Callable[[str
         error_of(TLSError, partial(of_environment, lacking))
 
 
+@pytest.mark.runs("always")
 def test_a_tls_error_before_the_upload_is_no_unclear_result(
     served: Any, pem: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -194,6 +191,7 @@ def test_a_tls_error_before_the_upload_is_no_unclear_result(
     error_of(TLSError, lambda: Client(cluster.address, ca_cert=pem("other-ca.pem")).restore(MONDAY))
 
 
+@pytest.mark.runs("always")
 def test_a_given_ca_is_the_only_one_that_is_trusted(
     served: Any, pem: Callable[[str], Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -211,7 +209,6 @@ def test_a_given_ca_is_the_only_one_that_is_trusted(
 # -- client certificates
 
 
-@pytest.mark.runs("ci")
 def test_a_client_certificate_works(served: Any, pem: Callable[[str], Path], tmp_path: Path) -> None:
     cluster = served(tls_cert=pem("server.pem"), tls_client_ca=pem("ca.pem"))
     common: dict[str, Any] = {"token": cluster.token, "ca_cert": pem("ca.pem")}
@@ -233,7 +230,6 @@ def test_a_missing_or_wrong_client_certificate_is_an_error(
         assert "certificate" in str(caught.value)
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
 @pytest.mark.parametrize("cert", [None, "other-client.pem"])
 def test_a_tls_alert_about_the_client_certificate_is_explained(
@@ -265,6 +261,7 @@ def test_a_tls_alert_about_the_client_certificate_is_explained(
     assert "NOMAD_CLIENT_CERT" in error.advice
 
 
+@pytest.mark.runs("always", cases=6)
 @pytest.mark.parametrize(
     ("options", "place"),
     [
@@ -284,6 +281,7 @@ def test_an_invalid_certificate_file_is_named(options: dict[str, str], place: st
     assert error.place.endswith(place)
 
 
+@pytest.mark.runs("always")
 def test_certificate_files_are_ignored_without_tls() -> None:
     assert Client(closed_address(), ca_cert="missing.pem", client_key="missing.pem").address
 
@@ -310,6 +308,7 @@ def test_http_to_an_https_port_is_explained(served: Any, pem: Callable[[str], Pa
         assert raw.asked("PUT") == []
 
 
+@pytest.mark.runs("always")
 def test_a_port_with_another_protocol_is_an_error() -> None:
     with listening(b"SSH-2.0-OpenSSH_9.6\r\n", leader=None) as raw, pytest.raises(ClusterError) as caught:
         Client(raw.address).leader()
@@ -319,7 +318,6 @@ def test_a_port_with_another_protocol_is_an_error() -> None:
 # -- unix sockets
 
 
-@pytest.mark.runs("ci")
 def test_a_unix_socket_works(tmp_path: Path) -> None:
     path = tmp_path / "a b.sock"
     with snapkit.serve(MONDAY, uds=path) as cluster:
@@ -334,6 +332,7 @@ def test_a_unix_socket_works(tmp_path: Path) -> None:
     assert error.place == f"unix://{path}"
 
 
+@pytest.mark.runs("always")
 def test_an_invalid_unix_socket_is_an_error(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     error_of(NoRouteError, Client(f"unix://{tmp_path}/file").leader)
@@ -344,7 +343,6 @@ def test_an_invalid_unix_socket_is_an_error(tmp_path: Path) -> None:
 # -- logins of a proxy
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("login", ["operator:p:ss w\u00f6rd", ("operator", "p:ss w\u00f6rd")])
 def test_an_http_login_works(login: Any, served: Any, tmp_path: Path) -> None:
     cluster = served(http_auth="operator:p:ss w\u00f6rd")
@@ -360,6 +358,7 @@ def test_an_http_login_works_without_a_token() -> None:
     assert caught.value.status == 401
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("user", "login", "sent"), [("", "bob", "bob:"), ("", "bob:a:b", "bob:a:b"), ("eve@", "bob:a", "eve:")]
 )
@@ -384,6 +383,7 @@ def test_a_wrong_login_is_an_error_that_does_not_show_it(login: str | None, serv
 # -- addresses
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("address", "url", "host", "port"),
     [
@@ -404,6 +404,7 @@ def test_addresses_are_parsed(address: str, url: str, host: str, port: int | Non
     assert (endpoint.url, endpoint.shown, endpoint.host, endpoint.port) == (url, url, host, port)
 
 
+@pytest.mark.runs("always")
 def test_a_cluster_can_have_a_path_in_its_address() -> None:
     with listening(http(b"[]"), leader=None) as raw:
         Client(f"{raw.address}/proxied/nomad/").jobs()
@@ -422,6 +423,7 @@ def test_ipv6_works() -> None:
 # -- starting the embedded server
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "options",
     [
@@ -438,6 +440,7 @@ def test_an_invalid_server_certificate_is_an_error(options: dict[str, str], pem:
     assert "TLS setup failed" in error.message
 
 
+@pytest.mark.runs("always")
 def test_a_used_or_impossible_address_is_an_error(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -449,6 +452,7 @@ def test_a_used_or_impossible_address_is_an_error(tmp_path: Path) -> None:
         error_of(SnapshotError, partial(snapkit.serve, MONDAY, **options))
 
 
+@pytest.mark.runs("always")
 def test_serving_beyond_loopback_needs_consent_and_tls() -> None:
     for host in ("127.0.0.1", "127.9.9.9", "::1", "localhost"):
         require_consent(host, False, None)
@@ -458,7 +462,6 @@ def test_serving_beyond_loopback_needs_consent_and_tls() -> None:
         require_consent(host, True, "a.pem")
 
 
-@pytest.mark.runs("ci")
 def test_close_releases_everything_and_can_be_repeated(tmp_path: Path) -> None:
     """This needs a process of its own, because the threads of earlier tests can open files meanwhile."""
     with ProcessPoolExecutor(1, get_context("spawn")) as process:
@@ -479,6 +482,7 @@ def serve_and_close(tmp_path: Path) -> None:
     error_of(NoRouteError, Client(cluster.address).leader)
 
 
+@pytest.mark.runs("always")
 def test_repr_shows_address_and_source_but_no_token() -> None:
     with snapkit.serve(MONDAY) as cluster:
         assert cluster.address in repr(cluster)
@@ -486,7 +490,6 @@ def test_repr_shows_address_and_source_but_no_token() -> None:
         assert cluster.token not in repr(cluster)
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("source", [MONDAY, str(MONDAY), f"file://{MONDAY}", MONDAY.read_bytes()], ids=type)
 def test_a_damaged_archive_is_not_served(source: Any, tmp_path: Path) -> None:
     snapkit.serve(source).close()

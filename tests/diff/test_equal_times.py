@@ -5,8 +5,6 @@ import pytest
 import snapkit
 from tests.support import samples
 
-pytestmark = pytest.mark.runs("always")
-
 MOMENT = bytes.fromhex("010000000ee296b08e004bc337")
 
 

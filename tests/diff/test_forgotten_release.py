@@ -100,6 +100,7 @@ def certain_lines(text, forgotten):
     return [line for line in lines if forgotten.isdisjoint(re.findall(r"\w+", line))]
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("command", COMMANDS)
 def test_each_answer_is_the_same_or_says_unknown(outcome, command):
     expected, actual, forgotten = outcome
@@ -128,6 +129,7 @@ def test_a_new_setting_is_recovered(folders):
     assert actual["BatchQueueConfig"]["DynamicPriority"]
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.usefixtures("outcome")
 def test_a_redacted_copy_keeps_every_record(folders):
     expected, actual = ([byte for byte, _ in damage.records((each / "shared.snap").read_bytes())] for each in folders)

@@ -17,8 +17,6 @@ from tests._internal.raftlog.servers import data_directory, snapshot_path, token
 from tests.conftest import path_of
 from tests.support import samples
 
-pytestmark = pytest.mark.runs("always")
-
 WEEK = [path_of(f"v2.0.5/{day}") for day in ("monday", "tuesday", "wednesday", "thursday", "friday")]
 
 
@@ -40,7 +38,6 @@ def test_each_version_has_its_author_and_changes() -> None:
     assert days == [("", "monday"), ("monday", "tuesday"), ("thursday", "friday")]
 
 
-@pytest.mark.runs("ci")
 def test_dispatched_runs_belong_to_their_job_and_show_their_payload() -> None:
     *_, late = versions("jobs/batch/encode", *WEEK, reveal=True)
     assert {change["Path"]: change["After"] for change in late["Changes"]} == {
@@ -51,7 +48,6 @@ def test_dispatched_runs_belong_to_their_job_and_show_their_payload() -> None:
     assert [run["Action"] for run in versions("jobs/batch/nightly-report", *WEEK)] == ["registered", "launched"]
 
 
-@pytest.mark.runs("ci")
 def test_reveal_shows_what_a_new_job_runs() -> None:
     address = "stratum.example.invalid:3333"
     (shown, _), (hidden, _) = (snapkit.history("jobs/default/metrics-agent", *WEEK, reveal=reveal).to_frame()["Changes"]
@@ -63,6 +59,7 @@ def test_reveal_shows_what_a_new_job_runs() -> None:
         assert any(address in summary for summary in snapkit.actions(*WEEK, reveal=reveal)["Summary"]) is reveal
 
 
+@pytest.mark.runs("always")
 def test_items_of_variables_are_masked_by_default() -> None:
     name = "variables/shop/nomad/jobs/web"
     assert "correct horse" not in str(versions(name, *WEEK))
@@ -70,7 +67,6 @@ def test_items_of_variables_are_masked_by_default() -> None:
     assert [change["After"] for change in changed["Changes"]] == ["rotated", None]
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("with_snapshots", [False, True])
 def test_a_raft_log_adds_exact_times_and_authors(with_snapshots: bool) -> None:
     days = [snapshot_path("v2.0.5", day) for day in ("monday", "friday")] if with_snapshots else []
@@ -86,6 +82,7 @@ def test_a_raft_log_adds_exact_times_and_authors(with_snapshots: bool) -> None:
     assert [secret for secret in tokens("v2.0.5") if secret in shown] == []
 
 
+@pytest.mark.runs("always")
 def test_unknown_names_are_errors_with_suggestions() -> None:
     with pytest.raises(NotInSnapshotError, match=r"Did you mean jobs/shop/web\?"):
         snapkit.history("jobs/shop/wob", *WEEK)
@@ -113,7 +110,6 @@ def sample_series():
     return [*weeks, *(sorted(directory.glob("*.snap")) for directory in directories)]
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("paths", sample_series(), ids=lambda paths: paths[0].parent.name)
 def test_selecting_first_equals_finding_all_actions_and_then_selecting(paths):
     with ExitStack() as stack:
@@ -125,7 +121,6 @@ def test_selecting_first_equals_finding_all_actions_and_then_selecting(paths):
             assert_selection_is_exact(snapshots)
 
 
-@pytest.mark.runs("ci")
 def test_selecting_first_is_also_exact_with_a_raft_log():
     with snapkit.open_log(data_directory("v2.0.5"), snapshot_path("v2.0.5", "monday")) as log:
         assert_selection_is_exact(log.snapshots, log)
@@ -144,7 +139,6 @@ def analyzed_jobs(monkeypatch):
     return analyzed
 
 
-@pytest.mark.runs("ci")
 def test_only_the_requested_object_is_analyzed(analyzed_jobs):
     snapkit.history("acl_policies/anonymous", *WEEK)
     assert analyzed_jobs == []
@@ -169,7 +163,6 @@ def test_a_job_whose_name_starts_like_that_of_a_child_job():
     assert [each["Key"] for each in versions("jobs/shop/periodic-backup", archive)] == [("shop", "periodic-backup")]
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", ["jobs/batch/encode/dispatch-1-abc", "jobs/encode/dispatch-1-abc"])
 def test_a_child_job_has_the_history_of_its_parent(name):
     assert {each["Key"] for each in versions(name, *WEEK)} == {("batch", "encode")}

@@ -6,8 +6,6 @@ import snapkit
 from tests.conftest import DATA
 from tests.support import samples
 
-pytestmark = pytest.mark.runs("always")
-
 MONDAY, THURSDAY = (DATA / f"nightly/outage/{day}.snap" for day in ("monday", "thursday"))
 
 
@@ -43,6 +41,7 @@ def test_the_records_are_open_if_they_were_asked_for():
         assert "<details open>" in snapkit.compare(MONDAY, THURSDAY, **options)._repr_html_()
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("fields", "tag", "is_managed"),
     [({"Status": "running"}, None, True), ({"Stop": True}, {"Name": "golden"}, True), ({"Stop": True}, None, False)],

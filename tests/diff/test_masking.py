@@ -58,6 +58,7 @@ def test_a_changed_object_shows_no_record():
         assert SECRET not in f"{item!r} {dataclasses.asdict(item)}"
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("before", "after", "job", "secret"),
     [

@@ -30,7 +30,7 @@ def rows(changes):
     return list(changes.actions[["Action", "KeyText", "Description"]].itertuples(index=False, name=None))
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     ("pair", "options", "flags"),
     [
@@ -47,6 +47,7 @@ def test_the_actions_are_those_of_the_command(pair, options, flags):
     assert rows(snapkit.compare(*pair, **options)) == expected
 
 
+@pytest.mark.runs("ci")
 def test_the_earlier_actions_of_the_first_snapshot_are_left_out():
     changes, everything = snapkit.compare(MONDAY, FRIDAY), snapkit.actions(MONDAY, FRIDAY)
     assert list(changes.actions.columns) == list(everything.columns)
@@ -57,6 +58,7 @@ def test_the_earlier_actions_of_the_first_snapshot_are_left_out():
     assert snapkit.compare(FRIDAY, FRIDAY).actions.empty
 
 
+@pytest.mark.runs("ci")
 def test_the_actions_outlive_the_snapshots_and_do_not_keep_them():
     with snapkit.Backups(WEEK) as backups:
         changes = snapkit.compare(backups[0], backups[-1])
@@ -68,6 +70,7 @@ def test_the_actions_outlive_the_snapshots_and_do_not_keep_them():
     assert rows(changes) == listed_by_diff(MONDAY, FRIDAY)
 
 
+@pytest.mark.runs("ci")
 def test_a_comparison_of_open_snapshots_does_not_search_for_actions(monkeypatch):
     monkeypatch.setattr("snapkit.diff.pair_actions.actions", lambda *_, **__: pytest.fail("It has searched."))
     with snapkit.open(MONDAY) as monday, snapkit.open(FRIDAY) as friday:

@@ -15,8 +15,6 @@ from tests.support import damage, forge
 from tests.support.merged_actions import BY_ADMIN, merged
 from tests.support.series_2_1 import of_2_1
 
-pytestmark = pytest.mark.runs("always")
-
 NEW_RECORD = (40, pack({"ID": "first", "CreateIndex": 3, "ModifyIndex": 3}))
 with_new_record = damage.stream(lambda records: [*records, NEW_RECORD])
 
@@ -90,6 +88,7 @@ def test_the_note_names_each_field_once(later):
     assert (note.message.count("Grade"), note.message.count("unknown_40")) == (1, 1)
 
 
+@pytest.mark.runs("always")
 def test_triage_names_a_table_that_no_rule_has_read(later):
     assert any("unknown_40" in limit for limit in snapkit.triage(of_2_1(6), later(7, with_new_record)).limits)
 
@@ -129,6 +128,7 @@ def test_a_new_field_of_a_node_is_no_users_change(later):
     assert snapkit.compare(of_2_1(6), later(7, damage.edited("nodes", register_again))).actions.empty
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("was", "now", "paths"),
     [
@@ -145,6 +145,7 @@ def test_empty_values_of_unknown_fields(was, now, paths):
     assert len(change_lines(changes, None)) == len(paths)
 
 
+@pytest.mark.runs("always")
 def test_a_field_that_servers_set_is_ignored_at_any_depth():
     def job(number):
         task = {"Name": "t", "ScalingPolicies": [{"ModifyIndex": number}], "Env": {"ModifyIndex": str(number)}}
@@ -165,6 +166,7 @@ def test_a_new_time_is_shown_and_survives_redaction(later, tmp_path):
     assert b"12345678" not in state
 
 
+@pytest.mark.runs("always")
 def test_a_release_that_drops_a_field_is_not_called_old(later):
     def drop(job):
         del job[b"ConsulNamespace"]
@@ -173,6 +175,7 @@ def test_a_release_that_drops_a_field_is_not_called_old(later):
         assert allows(snapshot.meta.version_range, "9.0.0")
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("parent", ["dump", "dump/dispatch-1-a"])
 def test_a_periodic_run_in_the_log_is_no_dispatch(parent):
     run_ = {"Namespace": "default", "ID": f"{parent}/periodic-2", "ParentID": parent}
@@ -204,6 +207,7 @@ def test_an_unknown_permission_is_named_and_hides_no_known_one(later, word):
     assert set(rules) >= {finding.check for finding in snapkit.triage(of_2_1(6), known).finding_list} != set()
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("word", NEW_RULES)
 def test_only_a_new_policy_is_rejected_for_an_unknown_permission(word):
     assert parse_rules(NEW_RULES[word])["Raw"] == NEW_RULES[word]

@@ -154,7 +154,6 @@ def week_without_access_to(tmp_path, monkeypatch):
     return deny
 
 
-@pytest.mark.runs("always")
 def test_an_unreadable_older_backup_is_named_and_makes_the_answers_incomplete(week_without_access_to):
     with pytest.warns(SeriesWarning, match="Not read: .*tuesday.snap"):
         backups = snapkit.Backups(week_without_access_to("tuesday"))

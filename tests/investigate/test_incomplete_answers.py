@@ -63,7 +63,6 @@ def damaged_server():
     return "server"
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("name", ["all/prod", "all/prod/", "all/*", "all/*/"])
 def test_search_reads_all_backups_of_a_directory(name):
     ran = run("search", name, "stratum", "--json")
@@ -84,7 +83,6 @@ def test_search_and_report_read_all_backups_in_a_bucket(tmp_path):
     assert (report.status, MINER in report.out) == (2, True)
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("name", FAULTS)
 def test_a_bad_file_hides_no_match_and_is_no_file_without_one(name):
     reason = add_fault(name)
@@ -95,7 +93,6 @@ def test_a_bad_file_hides_no_match_and_is_no_file_without_one(name):
     assert (ran.status, ran.out, ran.err.splitlines()[-1]) == (2, "", INCOMPLETE)
 
 
-@pytest.mark.runs("always")
 def test_an_encrypted_file_that_is_only_named_like_the_backups_counts_too():
     Path("dated").mkdir()
     shutil.copy(WEEK / "tuesday.snap", "dated/2026-11-10.snap")
@@ -122,7 +119,6 @@ def test_a_misspelled_table_is_one_error_for_all_files():
     assert "Did you mean jobs" in failed(run("search", "all/prod", "stratum", "--table", "jbos"))
 
 
-@pytest.mark.runs("always")
 def test_variables_without_their_key_are_not_taken_for_no_match():
     files = OLD / "*.snap"
     ran = run("search", files, "rotated")
@@ -170,7 +166,6 @@ def test_a_damaged_log_is_not_taken_for_no_match():
     assert any(re.match("Not searched: .*raft.db has lost", str(each.message)) for each in caught)
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", ["all/prod", "all/*"])
 def test_the_report_on_a_directory_names_the_miner_in_its_headline(name):
     ran = run("report", name, "-o", "report.html")
@@ -193,7 +188,6 @@ def test_a_report_is_written_from_the_other_files_and_is_not_ok(name):
     assert all(part in screen for part in (MINER, name, "1 of 4 files"))
 
 
-@pytest.mark.runs("always")
 def test_the_report_of_backups_is_not_ok_if_one_was_skipped():
     add_fault("truncated.snap")
     with pytest.warns(SeriesWarning, match="truncated.snap"), snapkit.Backups("all/prod") as backups:
@@ -207,7 +201,6 @@ def test_a_report_that_lacks_a_file_says_so_first():
     assert repr(snapkit.handout("all/prod")).startswith("<Handout INCOMPLETE: ")
 
 
-@pytest.mark.runs("always")
 def test_a_report_that_leaves_out_a_cluster_is_not_ok():
     shutil.copy(DATA / "nightly/outage/friday.snap", "all/prod/other.snap")
     ran = run("report", "all/prod", "-o", "report.html")
@@ -215,7 +208,6 @@ def test_a_report_that_leaves_out_a_cluster_is_not_ok():
     assert "all/prod/other.snap, from another cluster" in first_screen(Path("report.html").read_text("ascii"))
 
 
-@pytest.mark.runs("always")
 def test_a_report_does_not_vouch_for_a_damaged_log():
     server = damaged_server()
     ran = run("report", SERVER.parent / "*.snap", "--log", server, "-o", "report.html", "--json")
@@ -239,7 +231,6 @@ def test_a_report_refuses_the_log_of_another_cluster():
     assert not Path("report.html").exists()
 
 
-@pytest.mark.runs("always")
 def test_a_report_replaces_none_of_its_inputs(monkeypatch, tmp_path):
     shutil.copytree(SERVER, "server")
     first, *_, last = sorted(SERVER.parent.glob("*.snap"))

@@ -122,7 +122,6 @@ def test_the_main_name_has_the_current_export_and_an_edited_one_is_kept() -> Non
     assert (pages()["-earlier.html"], "third" in pages()[".html"], len(pages())) == (edited, True, 2)
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("other", ["text", "case", "link"])
 def test_an_export_never_replaces_another_file(other: str) -> None:
     page = Path(PROD).with_suffix(".html")

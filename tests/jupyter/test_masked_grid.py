@@ -129,7 +129,7 @@ def frames_of(snap: snapkit.Snapshot, reveal: bool) -> Iterator[pd.DataFrame]:
     yield nodes.drop(columns="Meta").astype(str)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("reveal", [False, True])
 def test_only_a_revealed_value_reaches_the_browser(
     snap: snapkit.Snapshot, reveal: bool, monkeypatch: pytest.MonkeyPatch

@@ -52,7 +52,6 @@ def select_web(browser, table, view="objects", text=""):
     select(browser, [n for n in about_it if text in " ".join(map(str, rows[n]))][-1])
 
 
-@pytest.mark.runs("always")
 def test_recover_writes_what_each_row_shows_as_before(series):
     check_series(series)
 

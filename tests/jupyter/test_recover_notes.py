@@ -45,7 +45,6 @@ def shown_by_button(file, table, key):
         return text_of(recovered_files(StoredObject(snapshot, table, key)))
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("source", "words"), [(redacted, "are made up"), (salvaged, "salvaged copy"), (data_directory, "Raft log")]
 )

@@ -162,7 +162,6 @@ def test_the_login_link_works_once_and_the_page_can_be_loaded_again(server: Serv
         assert requests.post(address, json=used, timeout=60).status_code == 403
 
 
-@pytest.mark.runs("always")
 def test_the_login_of_a_cell_that_ran_again_is_used_up_too(server: Server, ui_files: Path) -> None:
     with snapkit.serve(path_of("v2.0.5/friday")) as cluster:
         for link in (cluster.ui(ui_files), cluster.ui(ui_files)):

@@ -115,7 +115,6 @@ def test_a_file_chooses_its_cluster_and_a_damaged_one_the_largest() -> None:
     assert examined(show(cut, view="first")) == ours
 
 
-@pytest.mark.runs("always")
 def test_a_quiet_week_beside_a_damaged_file_is_incomplete_too() -> None:
     write_nights(night(1), night(2), night(3)[:600])
     browser = show("week", view="first")

@@ -46,7 +46,7 @@ def confirm(wizard, button):
     button.click()
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("words", [LOCK_OUT, "ANOTHER CLUSTER", "NOT A BACKUP"])
 def test_a_restore_goes_on_after_its_warning(client, words, monkeypatch):
     backup = THURSDAY
@@ -66,6 +66,7 @@ def test_a_restore_goes_on_after_its_warning(client, words, monkeypatch):
     assert status(wizard) == "restored", wizard.message.value
 
 
+@pytest.mark.runs("ci")
 def test_an_error_after_the_check_is_not_accepted(client):
     wizard = checked(client, THURSDAY, allow_changes=True)
     lock_out(client)
@@ -96,6 +97,7 @@ def test_the_warning_stays_beside_another_error(client):
     assert LOCK_OUT in warning(wizard)
 
 
+@pytest.mark.runs("always", cases=3)
 @pytest.mark.parametrize("when", ["before the screen", "before the confirmation", "before the click", "interrupted"])
 def test_a_rollback_undoes_a_lock_out_only_after_its_warning(client, when, monkeypatch):
     def interrupt(*_):

@@ -82,7 +82,6 @@ def test_a_restore_that_removed_the_token_is_found(client):
     assert (status(again), again.outcome.state_ok) == ("restored", True)
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("case", ["another backup", "old", "replaced", "mistyped journal"])
 def test_another_restore_is_only_named(client, journal, case, tmp_path, monkeypatch):
     if case == "old":
@@ -99,7 +98,6 @@ def test_another_restore_is_only_named(client, journal, case, tmp_path, monkeypa
     assert (tmp_path / journal).read_bytes() == recorded
 
 
-@pytest.mark.runs("always")
 def test_the_restore_of_another_cluster_is_ignored(journal):
     with snapkit.serve(path_of("v1.8.4/tuesday")) as other:
         again = opened(client_of(other))

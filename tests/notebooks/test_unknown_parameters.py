@@ -21,14 +21,14 @@ def check(shell, name, parameters, *, has_tag=True):
     shell.run_cell(f"from snapkit import training\n{call}", store_history=True).raise_error()
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", NOTEBOOKS)
 def test_an_unknown_parameter_does_not_leave_the_sample_in_place(shell, name):
     with pytest.raises(SnapshotError, match="has no parameter archive"):
         check(shell, name, {"archive": "latest"})
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("name", "parameters", "refused"),
     [

@@ -87,7 +87,6 @@ def test_the_report_leaves_out_the_copy(source, tmp_path):
     assert page.count(Path(COPY).name) == 1
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("source", ["b", "b/*.snap"])
 def test_the_notebooks_and_the_runbooks_choose_the_originals(source):
     with snapkit.Backups(source) as chosen:

@@ -24,7 +24,7 @@ from tests._internal.raftlog.disks import PAGE, overwrite
 from tests.cli import run
 from tests.conftest import DATA
 
-pytestmark = [pytest.mark.runs("always"), pytest.mark.filterwarnings("ignore::UserWarning")]
+pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")
 SAMPLE, WEEK, OLD = DATA / "who-did-it", DATA / "nightly/intrusion", DATA / "v1.8.4"
 POLICY = "acl_policies/anonymous"
 
@@ -124,7 +124,6 @@ def test_an_answer_looks_complete_only_if_its_command_succeeds(name, gap):
     assert (status, looks_complete) == (2, False) or (name, status, looks_complete) == ("triage", 1, False)
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", CALLS)
 def test_a_backups_that_allows_it_gets_the_answer_and_a_warning(name):
     with pytest.warns(SeriesWarning, match="wednesday.snap"):
@@ -188,7 +187,6 @@ def test_a_damaged_log_raises_each_time_unless_it_was_opened_to_allow_that(call)
         assert len(call(log))
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("gap", [with_damaged_log, with_damaged_backup, with_newer_backup])
 def test_a_rotation_list_and_the_widgets_go_on(gap):
     series, log = gap()
@@ -204,6 +202,7 @@ def test_a_served_log_and_an_audit_log_go_on():
     assert run("log", server, "--append", "audit.jsonl").status < 2
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("command", QUERIES)
 def test_a_query_on_a_locked_store_raises_where_its_command_fails(command, monkeypatch):
     monkeypatch.setattr(catalog_module, "QUERY_TIMEOUT", 0)
@@ -242,6 +241,7 @@ def test_without_the_keystore_a_search_may_have_hits_but_not_none():
     assert snapkit.open(OLD / "tuesday.snap", allow_incomplete=True).search("rotated").empty
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("material", "text", "raises"), [("external", "rotated", False), ("damaged", "shop", True)])
 def test_a_kms_stops_no_search_and_a_damaged_key_each(material, text, raises, monkeypatch):
     monkeypatch.setattr(VariableReader, "materials", lambda *_: {material})

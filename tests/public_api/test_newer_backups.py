@@ -40,7 +40,6 @@ def encrypt(content):
     return pyrage.encrypt(content, [pyrage.x25519.Identity.generate().to_public()])
 
 
-@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize(
     "command",
     [
@@ -91,7 +90,6 @@ NOT_NEWER = {
 }
 
 
-@pytest.mark.runs("always")
 @pytest.mark.filterwarnings("ignore::UserWarning")
 @pytest.mark.parametrize("form", NEWER)
 def test_a_newer_backup_counts_in_any_form(form):
@@ -152,7 +150,6 @@ def test_the_search_goes_on_by_names_in_a_large_subdirectory(monkeypatch):
     assert run("inspect", "d").status == 2
 
 
-@pytest.mark.runs("always")
 def test_a_newer_backup_in_a_subdirectory_of_a_bucket_counts(tmp_path):
     url, bucket = f"memory://{tmp_path.name}/", fsspec.filesystem("memory")
     try:

@@ -327,7 +327,6 @@ def test_a_subdirectory_that_is_too_large_is_named(monkeypatch):
     assert notes_of_command("inspect FORM", ["d"])[-1].startswith("Not read: d/old. ")
 
 
-@pytest.mark.runs("always")
 def test_a_subdirectory_that_cannot_be_listed_is_named(monkeypatch):
     days("d/1.snap", "d/old/2.snap")
     scandir = os.scandir

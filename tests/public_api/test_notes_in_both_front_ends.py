@@ -45,7 +45,6 @@ def notes_of(*arguments):
     return [line.removeprefix("snapkit: note: ") for line in run(*arguments).err.splitlines()]
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", FUNCTIONS)
 def test_a_function_notes_a_missing_checksum_once(name, unpacked):
     [note] = warnings_of(FUNCTIONS[name], unpacked)
@@ -90,7 +89,7 @@ def test_only_inspect_mentions_compression(tmp_path):
     assert notes_of("inspect", file) == ["byte 0: The snapshot is wrapped in: gzip; a server rejects this archive"]
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("action", ["error", "ignore", "once"])
 def test_no_filter_hides_a_note_or_breaks_the_command(action, unpacked):
     with warnings.catch_warnings(action=action):

@@ -41,11 +41,13 @@ def backup(tmp_path):
     return Path(shutil.copy(DATA / "who-did-it/friday.snap", tmp_path / "friday.svg"))
 
 
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize("name", WITH_A_PATH)
 def test_a_result_does_not_replace_its_backup(backup, name):
     assert_refused(backup, lambda: WITH_A_PATH[name](backup))
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", WITH_A_SNAPSHOT)
 @pytest.mark.parametrize("form", ["path", "symlink", "url", "stream", "unpacked"])
 def test_an_open_snapshot_keeps_its_file(backup, tmp_path, name, form):

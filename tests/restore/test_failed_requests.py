@@ -126,7 +126,6 @@ def test_servers_that_could_not_be_listed_do_not_count_as_compared(runs, monkeyp
     assert found(runs.resume().report, "check.server-not-compared")
 
 
-@pytest.mark.runs("always")
 def test_a_reopened_wizard_wakes_a_client_only_after_a_click(runs, clients):
     clients.ineligible = set(clients.busy)
     runs.apply()

@@ -31,6 +31,7 @@ def written(path: Path) -> Journal:
     return journal
 
 
+@pytest.mark.runs("ci")
 def test_entries_are_chained_and_can_be_read_again(tmp_path: Path) -> None:
     path = tmp_path / "j.jsonl"
     journal = written(path)
@@ -103,6 +104,7 @@ def test_two_processes_can_not_write_at_once(tmp_path: Path) -> None:
     Journal(path, new=False).close()
 
 
+@pytest.mark.runs("ci")
 def test_a_killed_process_leaves_no_lock(tmp_path: Path) -> None:
     script = (
         "import os, signal, sys\nfrom snapkit.restore.journal import Journal\n"
@@ -125,6 +127,7 @@ def finished(tmp_path_factory: pytest.TempPathFactory) -> tuple[bytes, str]:
     return path.read_bytes(), journal.head
 
 
+@pytest.mark.runs("ci")
 @given(data=st.data())
 def test_any_altered_byte_is_detected(
     data: st.DataObject, finished: tuple[bytes, str], tmp_path_factory: pytest.TempPathFactory
@@ -196,6 +199,7 @@ def test_a_result_with_other_details_is_refused(about: dict[str, object], tmp_pa
     assert not changed_nothing(path)
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("step", "event", "about"),
     [

@@ -16,8 +16,6 @@ from tests.restore.recovery import FOLLOWS
 from tests.restore.restoring import CONFIRM, FRIDAY, found
 from tests.support.series_2_1 import of_2_1
 
-pytestmark = pytest.mark.runs("always")
-
 TOTAL_LOSS = ROOT / "tests/stored/0.10.0/stored"
 RESUME = ("restore", "--resume", "j", "--timeout", "0", "--json")
 
@@ -78,6 +76,7 @@ def test_unknown_jobs_keep_a_restore_open_until_the_operator_accepts_them(serve,
     assert run(*RESUME, "--accept", "check.job-unknown").status == 0
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("progress", "waived", "has_step"), [("unknown", (), True), ("unknown", ("old",), False), ("arrived", (), False)]
 )
@@ -91,6 +90,7 @@ def test_a_saved_disk_that_is_not_seen_in_use_leaves_a_step(recovery, progress, 
     assert [step.job for step in next_steps(recovery.session, checked)] == [("default", "db")] * has_step
 
 
+@pytest.mark.runs("always")
 def test_jobs_in_a_batch_queue_are_no_pending_evaluations(serve):
     with snapkit.open(of_2_1(5)) as backup:
         confirm = backup.cluster_id[:8]

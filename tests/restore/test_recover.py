@@ -71,7 +71,6 @@ def items(snap: snapkit.Snapshot) -> dict[str, str]:
 # -- the recorded week
 
 
-@pytest.mark.runs("always")
 def test_objects_deleted_on_friday_are_recovered_and_nothing_else_changes(friday: ServedCluster) -> None:
     done = recover(client_of(friday), THURSDAY, LOST)
     assert done.steps["Table"].tolist() == ["variables", "jobs"]
@@ -143,7 +142,6 @@ def test_an_unchanged_live_object_is_not_written_again(friday: ServedCluster) ->
     assert friday._raft_index == index
 
 
-@pytest.mark.runs("always")
 def test_a_different_live_object_is_replaced_only_with_overwrite(friday: ServedCluster) -> None:
     web = ("jobs", "shop", "web")
     shown = recover(client_of(friday), THURSDAY, [web, *LOST], dry_run=True)
@@ -180,7 +178,6 @@ def test_a_concurrent_write_is_not_overwritten(
     assert caught.value.recovery.steps["Result"].tolist() == ["failed"]
 
 
-@pytest.mark.runs("always")
 def test_a_failure_names_the_finished_steps(friday: ServedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     client, real = client_of(friday), module.write
 
@@ -471,7 +468,6 @@ def test_objects_of_older_releases_are_recovered(archive: str, count: int, tmp_p
 # -- dependencies and new names
 
 
-@pytest.mark.runs("always")
 def test_a_missing_dependency_is_an_error_unless_it_is_recovered_too(tmp_path: Path) -> None:
     with snapkit.serve(without(["namespaces", "acl_policies", "jobs"], tmp_path)) as cluster:
         client = client_of(cluster)

@@ -44,7 +44,6 @@ def confirm_at_prompt(client, monkeypatch, meanwhile=lambda: None):
     return run("recover", THURSDAY, JOB, VARIABLE, "--overwrite", is_terminal=True)
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("previewed", ["same", "create", "update"])
 def test_an_object_that_changes_during_the_prompt_is_not_overwritten(client, monkeypatch, previewed):
     if previewed == "same":
@@ -73,7 +72,6 @@ def planned_runbook(client, objects):
     return book
 
 
-@pytest.mark.runs("always")
 def test_the_runbook_keeps_an_object_that_changes_during_its_prompt(client, monkeypatch):
     book = planned_runbook(client, VARIABLE)
     monkeypatch.setattr(book, "require_confirmation", lambda _: put_variable(client))
@@ -82,7 +80,7 @@ def test_the_runbook_keeps_an_object_that_changes_during_its_prompt(client, monk
     assert items_of(client) == THEIRS
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("response", [LEADER_LOST, (500, "rpc error: EOF"), UNKNOWN])
 def test_a_write_that_was_applied_despite_an_error_is_read_back(client, monkeypatch, response):
     failed = fail_requests(monkeypatch, f"PUT {PATH}", response, is_applied=True)
@@ -90,7 +88,6 @@ def test_a_write_that_was_applied_despite_an_error_is_read_back(client, monkeypa
     assert len(failed) == 1
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("response", "results"),
     [

@@ -35,7 +35,6 @@ def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> mock.MagicMock:
     return server
 
 
-@pytest.mark.runs("always")
 def test_decrypted_content_goes_only_to_the_directory_in_memory(
     server: mock.MagicMock, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

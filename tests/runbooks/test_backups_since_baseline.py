@@ -50,6 +50,7 @@ def truncate(file):
     Path(file).write_bytes(Path(file).read_bytes()[:-500])
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(("baseline", "first"), [("", 0), ("backups/2.snap", 2)])
 def test_a_variable_that_only_one_backup_has_is_listed(cluster, baseline, first):
     shutil.copy(path_of("v1.8.4/tuesday"), "backups/other-cluster.snap")
@@ -58,6 +59,7 @@ def test_a_variable_that_only_one_backup_has_is_listed(cluster, baseline, first)
     assert (f"{NIGHTS - first} backups from" in repr(verdict), "INCOMPLETE" in repr(verdict)) == (True, False)
 
 
+@pytest.mark.runs("ci")
 def test_a_token_in_a_variable_is_followed_with_the_keystore_and_named_as_unread_without(operator, monkeypatch):
     backup = Path(path_of("v1.8.4/tuesday"))
     keystore = backup.parent / "keystore"
@@ -75,6 +77,7 @@ def test_a_token_in_a_variable_is_followed_with_the_keystore_and_named_as_unread
     assert "payments/psp/credentials" in repr(unlocked)
 
 
+@pytest.mark.runs("ci")
 def test_an_early_token_is_listed_although_the_earlier_states_are_compressed(cluster, monkeypatch):
     compressed = []
     compress = Snapshot._compress
@@ -111,6 +114,7 @@ def test_a_backup_whose_records_cannot_be_read_does_not_hide_the_others(cluster,
     assert (nights_in(verdict), "`backups/3.snap` was skipped" in verdict.text) == ([0, 1, 2, 4, 5, 6], True)
 
 
+@pytest.mark.runs("ci")
 def test_an_unreadable_backup_does_not_stop_the_lock_out(cluster, monkeypatch):
     truncate("backups/3.snap")
     answer_with(monkeypatch, obey)

@@ -9,7 +9,6 @@ from snapkit.runbooks.verdict import StepFailedError
 from tests.restore.restoring import CONFIRM, THURSDAY
 from tests.runbooks.running import Notebook
 
-pytestmark = pytest.mark.runs("always")
 DB = "variables/default/db"
 
 
@@ -67,6 +66,7 @@ def test_a_skipped_cell_leads_to_a_prompt_although_confirm_is_set(change, names,
     assert value(client) == "new"
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("cell", ["address = 'http://127.0.0.1:1'; run.connect()", "run.list_missing(objects)"])
 def test_nothing_is_written_from_an_outdated_plan(cell, client, prompts):
     book = planned_recovery(client)
@@ -95,7 +95,6 @@ def test_a_later_step_does_not_hide_that_an_earlier_one_had_another_baseline(cli
     assert "your change of `baseline`" in book.variables["run"].finish().todo[0]
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "change", [f"objects = [{DB!r}]", "backup = Path(backup)", "objects = objects * 2; run.plan(sorted(objects), True)"]
 )

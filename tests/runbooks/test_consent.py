@@ -70,6 +70,7 @@ def is_uploaded(upload):
     return True
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("check", WARNINGS)
 def test_with_confirm_the_plan_refuses_until_its_error_is_accepted(check, cluster, monkeypatch):
     run = connected(snapkit.RestoreCluster, cluster, backup=backup_with(check, cluster, monkeypatch), confirm=CONFIRM)
@@ -83,7 +84,7 @@ def test_with_confirm_the_plan_refuses_until_its_error_is_accepted(check, cluste
     assert is_uploaded(run.restore)
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("check", WARNINGS)
 def test_a_person_who_has_the_warning_in_the_prompt_goes_on(check, cluster, prompts, monkeypatch):
     run = connected(snapkit.RestoreCluster, cluster, backup=backup_with(check, cluster, monkeypatch))
@@ -126,6 +127,7 @@ def planned_undo(cluster, **parameters):
     return run
 
 
+@pytest.mark.runs("ci")
 def test_with_confirm_a_rollback_undoes_no_lock_out_until_that_is_accepted(restored, monkeypatch):
     lock_out(restored, monkeypatch)
     last_upload = restored.server.restored
@@ -136,6 +138,7 @@ def test_with_confirm_a_rollback_undoes_no_lock_out_until_that_is_accepted(resto
     assert (verdict.status, "Lock out again" in " ".join(verdict.todo)) == ("warning", True)
 
 
+@pytest.mark.runs("ci")
 def test_the_prompt_of_a_rollback_covers_only_a_lock_out_that_it_shows(restored, prompts, monkeypatch):
     run = planned_undo(restored)
     run.client = client_of(restored, lock_out(restored, monkeypatch))
@@ -147,6 +150,7 @@ def test_the_prompt_of_a_rollback_covers_only_a_lock_out_that_it_shows(restored,
     assert WARNINGS[LOCK_OUT] in prompts[-1]
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("confirm", [HERE[:8], ""])
 def test_only_the_parameter_gives_up_sticky_disks(confirm, operator, monkeypatch):
     """The job has another disk than in the backup, and gets a third one after the restore."""

@@ -181,6 +181,7 @@ def test_a_token_is_recovered_only_once(cluster: ServedCluster) -> None:
     assert [token["Name"] for token in tokens].count("ops dashboard") == 1
 
 
+@pytest.mark.runs("ci")
 def test_the_newest_backup_is_chosen_by_its_content_and_its_cluster(tmp_path: Path) -> None:
     for name, source in (("b", FRIDAY), ("c", THURSDAY), ("a", path_of("v1.8.4/monday"))):
         shutil.copy(source, tmp_path / f"{name}.snap")
@@ -222,6 +223,7 @@ def test_a_team_tests_its_copies_on_a_redacted_backup(tmp_path: Path) -> None:
     assert done.returncode == 0, done.stdout
 
 
+@pytest.mark.runs("ci")
 def test_a_wrong_answer_neither_rolls_back_nor_repeats_an_upload(
     cluster: ServedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -109,7 +109,6 @@ def test_a_changed_parameter_and_a_rerun_from_each_step(name, cluster):
         assert not re.search("must be repeated|could not confirm|Changed since then", summary.text), first
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", WITH_CLUSTER)
 def test_a_job_that_is_purged_after_the_last_step(name, cluster):
     incident = Incident(name, cluster)
@@ -136,7 +135,6 @@ def test_a_cluster_that_fails_after_the_last_step_confirms_nothing_until_it_is_b
 # -- recover-objects
 
 
-@pytest.mark.runs("always")
 def test_an_object_that_the_run_has_recovered_is_not_called_deleted(cluster):
     incident = Incident("recover-objects", cluster)
     incident.rerun(3, objects=[WEB])
@@ -158,7 +156,6 @@ def recovery(cluster):
     return Incident("recover-objects", cluster, backup=FRIDAY, objects=[VARIABLE])
 
 
-@pytest.mark.runs("always")
 def test_one_object_and_then_the_next(recovery):
     assert f"still deleted: {WEB}." in recovery.checked_summary().text
     with pytest.raises(StepFailedError, match="is empty") as stop:

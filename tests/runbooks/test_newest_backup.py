@@ -50,7 +50,7 @@ def connected(kind, cluster, backup="prod", **options):
     return runbook
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("kind", RUNBOOKS)
 @pytest.mark.parametrize(
     ("older", "newer", "content", "reason"),
@@ -122,7 +122,6 @@ def test_the_encrypted_copy_of_a_backup_is_no_newer_backup(cluster, monkeypatch)
     assert connected(snapkit.RestoreCluster, cluster).choose_backup().status == "ok"
 
 
-@pytest.mark.runs("always")
 def test_a_damaged_backup_is_skipped_and_the_confirmation_says_so(cluster):
     backups("nomad-2.snap", FRIDAY.read_bytes()[:3000])
     runbook = connected(snapkit.RestoreCluster, cluster)

@@ -33,7 +33,6 @@ def recovered(cluster):
     return run_cells("recover-objects", address=cluster.address, backup="old.snap", objects=FIRST, confirm=CONFIRM)
 
 
-@pytest.mark.runs("always")
 def test_a_new_plan_outdates_the_later_steps_but_not_their_writes(recovered):
     recovered.plan(SECOND)
     summary = recovered.finish()
@@ -46,7 +45,6 @@ def test_a_new_plan_outdates_the_later_steps_but_not_their_writes(recovered):
     assert (summary.label, FIRST in summary.text, SECOND in summary.text) == ("OK", True, True)
 
 
-@pytest.mark.runs("always")
 def test_a_failed_attempt_keeps_the_writes_of_the_one_before(recovered):
     recovered.plan(SECOND)
     recovered._confirm = "01234567"
@@ -56,7 +54,6 @@ def test_a_failed_attempt_keeps_the_writes_of_the_one_before(recovered):
         recovered.finish()
 
 
-@pytest.mark.runs("always")
 def test_a_second_run_of_a_cell_keeps_its_write_in_the_summary(cluster):
     client_of(cluster).put("/v1/acl/token", {"Name": "leaked", "Type": "client", "Policies": ["none"]})
     run = run_cells("lost-token", address=cluster.address, leaked="leaked", confirm=CONFIRM)
@@ -84,7 +81,6 @@ def test_each_runbook_keeps_only_the_verdicts_up_to_a_repeated_step(name, method
     assert "must be repeated" in run.finish().text
 
 
-@pytest.mark.runs("always")
 def test_a_teams_step_is_outdated_too_and_outdates_only_the_teams_steps(cluster):
     run = snapkit.RecoverObjects(address=cluster.address, backup=THURSDAY)
     run.run_step("Page", lambda: None), run.connect(), run.run_step("Smoke test", lambda: None)

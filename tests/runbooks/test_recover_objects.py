@@ -149,7 +149,6 @@ def test_a_new_secret_keeps_the_summary_open_and_a_deleted_token_is_not_suggeste
     assert (summary.status, len(summary.todo)) == ("warning", 1)
 
 
-@pytest.mark.runs("always")
 def test_a_second_run_of_the_step_keeps_its_writes_and_their_tasks(client):
     token = "/".join(ON_CALL)
     client.delete(f"/v1/acl/token/{ON_CALL[1]}")

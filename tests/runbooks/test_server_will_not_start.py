@@ -99,7 +99,7 @@ def test_a_server_that_responds_without_a_leader_prevents_the_rescue(tmp_path: P
     assert run.check_others().status == "warning"
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("doubt", ["", "no token", "another ID", "it can start", "no leader"])
 def test_a_copy_of_a_repaired_server_is_not_rescued_in_silence(doubt, tmp_path, monkeypatch):
     disk = damaged_disk("1.11.3", "log-gone" if doubt == "it can start" else "freelist", tmp_path / "disk")

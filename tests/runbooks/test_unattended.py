@@ -36,6 +36,7 @@ def passes(run):
     return True
 
 
+@pytest.mark.runs("ci")
 def test_a_task_fails_only_a_real_run_that_nobody_attends(monkeypatch):
     real, practice = snapkit.RestoreDrill(backup=THURSDAY), snapkit.RestoreDrill(practice=True)
     real.run_step("Page", lambda: real.ok("Paged.", todo="Write the postmortem."))
@@ -92,6 +93,7 @@ def restore(monkeypatch):
         yield restore
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     ("check", "accept", "is_passed"),
     [
@@ -120,6 +122,7 @@ def test_a_second_run_that_accepts_unknown_jobs_finishes_the_restore(restore, mo
     assert passes(restore("check.job-unknown", work="work"))
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("has_new_servers", [False, True])
 def test_an_ineligible_client_is_a_task_only_on_new_servers(restore, has_new_servers, monkeypatch):
     probes = [Probed("spare", "id", "not probed", reason="it is ineligible", responds=True)]
@@ -138,6 +141,7 @@ def test_a_new_backup_that_needs_the_keystore_is_a_reminder(restore, monkeypatch
     assert any("keystore directory" in task for task in run.finish().todo)
 
 
+@pytest.mark.runs("ci")
 def test_a_restore_fails_while_saved_data_has_to_be_put_back(restore, monkeypatch):
     step = OperatorStep("Put the saved sticky data of db back.", kind="put data back")
     monkeypatch.setattr(procedure, "next_steps", lambda *_: [step])

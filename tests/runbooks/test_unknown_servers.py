@@ -38,7 +38,7 @@ def test_the_first_backup_of_unknown_servers_is_questioned(tmp_path, servers, li
     assert bool(doubt_about_servers(backups[0], backups, lambda: frozenset(live_servers))) == warns
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("hours", "meta", "asks"),
     [
@@ -63,7 +63,6 @@ def test_a_later_backup_is_questioned_while_its_index_is_lower(tmp_path):
     assert "m19.snap" in doubt_about_servers(backups[0], backups, frozenset)
 
 
-@pytest.mark.runs("always")
 def test_recover_asks_for_a_file(folder):
     with live(RELEASES / "3.snap"):
         ran = cli.run("recover", folder, VARIABLE, "--dry-run")
@@ -71,7 +70,6 @@ def test_recover_asks_for_a_file(folder):
         assert DOUBT not in cli.run("recover", folder / "drill-old.snap", VARIABLE, "--dry-run").err
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("runbook", [snapkit.RecoverObjects, snapkit.RestoreCluster])
 def test_a_runbook_stops_until_the_file_is_named(folder, runbook):
     with live(RELEASES / "3.snap") as client:

@@ -272,7 +272,7 @@ def test_no_copy_and_no_inspector_has_a_real_value(shape):
         assert not CANARY.search(str(texts)), code
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("column", ["c", "Command"])
 def test_a_cell_has_no_real_value_for_tools(column):
     cell = table()[column].iloc[0]

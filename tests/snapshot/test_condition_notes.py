@@ -110,7 +110,7 @@ def test_a_grid_counts_objects_in_both_kinds_of_columns(file: Path, column: str)
     assert (count, counts(notes)) == (1, [1])
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "where",
     [

@@ -162,6 +162,7 @@ def test_large_numbers_and_times_keep_their_precision(
     assert empty.keys() == row.keys()
 
 
+@pytest.mark.runs("ci")
 def test_sql_sorts_versions_as_numbers(open_: Callable[[Any], snapkit.Snapshot], tmp_path: Path) -> None:
     rows = [samples.struct("Job", Namespace="shop", ID="web", Version=version) for version in (9, 10)]
     export(open_(samples.archive({"job_versions": rows})), tmp_path / "out.sqlite")
@@ -180,6 +181,7 @@ def test_an_unknown_suffix_is_an_error_and_not_a_folder(opened: Open, tmp_path: 
     assert (tmp_path / "2026.11").is_dir()
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("suffix", [".ndjson", ".sqlite3", ".db", ".CSV"])
 def test_the_suffix_selects_the_format(suffix: str, opened: Open, tmp_path: Path) -> None:
     path = tmp_path / f"out{suffix}"
@@ -188,11 +190,13 @@ def test_the_suffix_selects_the_format(suffix: str, opened: Open, tmp_path: Path
     assert head[:1] == b"{" if suffix == ".ndjson" else head == b"SQLite f" if suffix != ".CSV" else b'"ID"' in head
 
 
+@pytest.mark.runs("ci")
 def test_a_folder_gets_parquet_files_by_default(opened: Open, tmp_path: Path) -> None:
     export(opened("v2.0.5/friday"), tmp_path / "out", tables=["nodes", "jobs"])
     assert sorted(path.name for path in (tmp_path / "out").iterdir()) == ["jobs.parquet", "nodes.parquet"]
 
 
+@pytest.mark.runs("ci")
 def test_an_empty_table_is_exported_with_its_columns(opened: Open, tmp_path: Path) -> None:
     snap = opened("v2.0.5/friday")
     export(snap, tmp_path / "out.parquet", tables=["csi_volumes"])
@@ -202,7 +206,7 @@ def test_an_empty_table_is_exported_with_its_columns(opened: Open, tmp_path: Pat
     assert read_back(tmp_path / "out.sqlite", "csi_volumes") == []
 
 
-@pytest.mark.runs("always", cases=5)
+@pytest.mark.runs("always", cases=1)
 @each_format
 @pytest.mark.parametrize("there", ["file", "link"])
 def test_an_existing_file_is_replaced_only_with_overwrite(form: str, there: str, opened: Open, tmp_path: Path) -> None:
@@ -255,7 +259,7 @@ def test_a_failed_export_is_explained_and_leaves_no_file(
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.runs("always", cases=5)
+@pytest.mark.runs("always", cases=1)
 @each_format
 @pytest.mark.parametrize("whole", [True, False], ids=["all tables", "one table"])
 def test_an_unreadable_record_leaves_no_file(
@@ -268,6 +272,7 @@ def test_an_unreadable_record_leaves_no_file(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.runs("always", cases=1)
 @each_format
 def test_an_interrupted_export_leaves_no_file(
     form: str, opened: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -297,6 +302,7 @@ def test_a_missing_library_is_named_and_leaves_no_file(
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.runs("ci")
 @each_format
 def test_hostile_names_and_values_are_not_executed(
     form: str, open_: Callable[..., snapkit.Snapshot], tmp_path: Path
@@ -356,7 +362,7 @@ def test_text_in_csv_is_never_a_formula(tmp_path: Path) -> None:
     assert list(pd.read_parquet(tmp_path / "out.parquet")["Description"]) == texts, "as it is"
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @each_format
 def test_the_size_of_the_batches_does_not_change_an_export(form, open_, tmp_path, monkeypatch):
     """Only the last record shows that a column needs text in SQLite, and which type an unknown field has."""
@@ -376,6 +382,7 @@ def test_the_size_of_the_batches_does_not_change_an_export(form, open_, tmp_path
 TOKEN = samples.archive({"acl_tokens": [{"AccessorID": "a", "SecretID": "hunter2"}]})
 
 
+@pytest.mark.runs("always", cases=1)
 @each_format
 def test_an_export_is_private_and_masked(form: str, tmp_path: Path) -> None:
     [exported] = export(TOKEN, tmp_path / "out", format=form)
@@ -415,6 +422,7 @@ def test_an_export_has_neither_metadata_nor_control_characters(tmp_path: Path) -
     assert text.isascii()
 
 
+@pytest.mark.runs("ci")
 def test_a_failed_checkpoint_of_duckdb_leaves_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Closing the database would ignore the failure."""
     connect = duckdb.connect

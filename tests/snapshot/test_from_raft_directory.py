@@ -18,7 +18,7 @@ from tests.conftest import DATA, RAFT_DIRECTORIES, path_of
 pytestmark = pytest.mark.runs("always")
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", RAFT_DIRECTORIES)
 def test_the_archive_has_the_same_records_and_can_be_restored(name: str, tmp_path: Path) -> None:
     target = tmp_path / "out.snap"

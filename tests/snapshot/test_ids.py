@@ -18,6 +18,7 @@ pytestmark = pytest.mark.runs("always")
 IDS = st.lists(st.builds(lambda n: str(uuid.UUID(int=n)), st.integers(0, 2**128 - 1)), min_size=1, unique=True)
 
 
+@pytest.mark.runs("ci")
 @given(IDS, st.data())
 def test_a_prefix_finds_every_id_that_starts_with_it(ids: list[str], data: st.DataObject) -> None:
     meant = data.draw(st.sampled_from(ids))
@@ -56,6 +57,7 @@ def test_an_ambiguous_prefix_lists_up_to_ten_ids() -> None:
     )
 
 
+@pytest.mark.runs("ci")
 def test_find_accepts_short_ids_and_get_only_full_ones() -> None:
     with snapkit.open(path_of("v2.0.5/friday")) as snap:
         for table in ("allocs", "evals", "nodes", "deployments", "acl_tokens", "acl_roles", "root_keys"):

@@ -61,6 +61,7 @@ def test_unlock_returns_the_variables_of_the_live_cluster(archive: str, open_: O
     assert {key: at[key] for key in same} == {key: known[key] for key in same}
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("archive", IN_KEYSTORE)
 def test_a_missing_keystore_is_an_error_that_names_the_key(archive: str, open_: Open, tmp_path: Path) -> None:
     snap = open_(path_of(archive))
@@ -138,6 +139,7 @@ def test_altered_keys_and_variables_are_named(
 ONE = b"nomad/jobs/web"  # the path of one of several variables
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     ("change", "words"),
     [
@@ -166,6 +168,7 @@ def test_one_damaged_root_key_does_not_hide_the_others(sealed: Sealed) -> None:
         keyring.key("damaged")
 
 
+@pytest.mark.runs("ci")
 def test_the_keystore_in_a_data_directory_is_read_with_its_state(open_: Open, tmp_path: Path) -> None:
     shutil.copytree(DATA / "v1.8.4" / "raft-snapshots", tmp_path / "server" / "raft" / "snapshots")
     with pytest.raises(MissingKeyError):
@@ -192,6 +195,7 @@ def test_a_variable_is_bound_to_the_id_of_its_key(open_: Open) -> None:
         keyring.open_variable(namespace, path, "another", row["Data"])
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "content",
     [
@@ -215,6 +219,7 @@ def test_an_invalid_keystore_file_is_named(content: bytes, open_: Open, tmp_path
     assert "a.nks.json" in caught.value.place
 
 
+@pytest.mark.runs("ci")
 def test_other_files_in_a_keystore_are_ignored(open_: Open, tmp_path: Path) -> None:
     shutil.copytree(DATA / "v1.8.4" / "keystore", tmp_path / "keystore")
     (tmp_path / "keystore" / "README.txt").write_text("mine")
@@ -283,6 +288,7 @@ def bits(data: bytes) -> Iterator[bytes]:
             yield data[:at] + bytes([data[at] ^ 1 << bit]) + data[at + 1 :]
 
 
+@pytest.mark.runs("ci")
 def test_a_flipped_bit_anywhere_in_a_variable_is_refused(sealed: Sealed) -> None:
     keyring = Keyring(sealed.objects)
     rows: dict[Any, Any] = sealed.variables.to_dict("index")
@@ -536,13 +542,14 @@ def test_the_report_lists_each_key_and_its_uses(archive: str, open_: Open) -> No
         assert row["Age"] == snap.meta.created - row["CreateTime"]
 
 
+@pytest.mark.runs("ci")
 def test_the_age_of_a_key_depends_on_the_given_time(open_: Open) -> None:
     snap = open_(path_of("v2.0.5/monday"))
     created = snap.keyring().CreateTime.iloc[0]
     assert list(snap.keyring(now=created + pd.Timedelta(days=400)).Age) == [pd.Timedelta(days=400)]
 
 
-@pytest.mark.runs("always", cases=2)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("table", "change", "material", "orphaned"),
     [
@@ -560,7 +567,7 @@ def test_the_report_shows_missing_keys(
     assert list(found.Variables) == [4]
 
 
-@pytest.mark.runs("always", cases=3)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     ("state", "orphaned"),
     [(b"active", ""), (b"prepublished", ""), (b"inactive", "unused"), (b"rekeying", "unused"), (None, "unused")],
@@ -588,6 +595,7 @@ def test_an_unused_key_is_orphaned_unless_it_is_active_or_prepublished(
     assert found.Age.isna().all(), "a bare state does not say when it was taken"
 
 
+@pytest.mark.runs("ci")
 def test_the_keystore_of_another_cluster_is_reported_as_unused(open_: Open) -> None:
     found = open_(path_of("v1.8.4/monday")).keyring(DATA / "v1.4.14" / "keystore")
     assert sorted(zip(found.Material, found.Orphaned, found.Places, strict=True)) == [
@@ -596,6 +604,7 @@ def test_the_keystore_of_another_cluster_is_reported_as_unused(open_: Open) -> N
     ]
 
 
+@pytest.mark.runs("ci")
 def test_the_report_shows_no_key(open_: Open) -> None:
     snap = open_(path_of("v2.0.5/monday"))
     (wrapped,) = snap.get("root_keys", *snap.root_keys.index, reveal=True)["WrappedKeys"]

@@ -25,6 +25,7 @@ def file(tmp_path: Path) -> Path:
     return path
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("name", "reveal", "is_refused"), CASES)
 def test_only_a_job_with_masks_has_the_refused_field(name: str, reveal: bool, is_refused: bool, file: Path) -> None:
     assert REFUSED_FIELD not in fields("Job")
@@ -32,6 +33,7 @@ def test_only_a_job_with_masks_has_the_refused_field(name: str, reveal: bool, is
         assert (REFUSED_FIELD in value.get("Job", value)) == is_refused, form
 
 
+@pytest.mark.runs("ci")
 def test_a_served_snapshot_refuses_it_too(file: Path) -> None:
     with snapkit.serve(file) as server:
         body = {"Job": outputs(file, "secret", False)["get"]}

@@ -20,6 +20,7 @@ def error_for(*key):
     return caught.value
 
 
+@pytest.mark.runs("ci")
 def test_similar_names_are_searched_once_and_only_for_the_advice(monkeypatch):
     searches = []
     search = difflib.get_close_matches
@@ -31,6 +32,7 @@ def test_similar_names_are_searched_once_and_only_for_the_advice(monkeypatch):
     assert len(searches) == 1
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("duplicate", [copy.copy, lambda error: pickle.loads(pickle.dumps(error))])
 @pytest.mark.parametrize(
     ("key", "advice"),

@@ -22,6 +22,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("change", CHANGES)
 def test_a_change_to_the_result_changes_no_later_answer(open_, opened, change):
     snap = open_(path_of("v2.0.5/friday"))

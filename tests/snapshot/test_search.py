@@ -99,7 +99,6 @@ def test_the_miner_is_found_only_on_wednesday(opened: Open) -> None:
         assert len(opened(f"v2.0.5/{day}").search("stratum")) == 0
 
 
-@pytest.mark.runs("always")
 def test_the_items_of_variables_are_found(opened: Open) -> None:
     snap = opened(MONDAY)
     ((key, items),) = list(snap.unlock()["Items"].items())[:1]
@@ -509,7 +508,7 @@ def test_a_matching_record_that_can_not_be_decoded_is_an_error(open_: Open) -> N
     assert found(snap, "other") == []
 
 
-@pytest.mark.runs("always", cases=4)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_secrets_stay_masked_for_any_pattern(archive: str, opened: Open) -> None:
     snap = opened(archive)

@@ -70,6 +70,7 @@ def test_a_raft_directory_equals_its_state_bin(folder: str, open_: Open) -> None
     assert bare.meta.index == last_write <= copy.meta.index
 
 
+@pytest.mark.runs("ci")
 def test_progress_is_reported(open_: Open) -> None:
     path = path_of(FRIDAY)
     told: list[tuple[int, int | None]] = []
@@ -124,6 +125,7 @@ def test_special_methods_of_notebooks_are_not_taken_for_tables(open_: Open) -> N
     assert not hasattr(snap, "_ipython_canary_method_should_not_exist_")
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("wanted", "advice"),
     [
@@ -144,6 +146,7 @@ def test_an_unknown_table_is_an_error_with_suggestions(wanted: str, advice: str,
         list(snap.objects(wanted))
 
 
+@pytest.mark.runs("ci")
 def test_columns_have_the_requested_order(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     frame = snap.table("jobs", ["TaskGroups", "Stop", "Priority", "Stop", "ID", "Meta"])
@@ -177,6 +180,7 @@ def test_all_columns_of_all_tables_can_be_read(archive: str, open_: Open) -> Non
         assert len(arrow) == len(frame)
 
 
+@pytest.mark.runs("ci")
 def test_changing_a_table_does_not_change_the_snapshot(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     before = snap.jobs
@@ -194,6 +198,7 @@ def test_changing_a_table_does_not_change_the_snapshot(open_: Open) -> None:
 # -- single objects
 
 
+@pytest.mark.runs("ci")
 def test_get_accepts_the_key_as_arguments_or_as_a_tuple(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     job = snap.get("jobs", "shop", "web")
@@ -206,6 +211,7 @@ def test_get_accepts_the_key_as_arguments_or_as_a_tuple(open_: Open) -> None:
     assert json.loads(json.dumps(job)) == job
 
 
+@pytest.mark.runs("ci")
 def test_a_missing_object_is_an_error_with_suggestions(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     error = no_such(lambda: snap.get("jobs", "shop", "wbe"))
@@ -228,6 +234,7 @@ def test_get_returns_the_last_of_several_records_with_one_key(open_: Open) -> No
     assert list(snap.nodes.loc["a"].Name) == ["first", "second", "last"]
 
 
+@pytest.mark.runs("ci")
 def test_objects_returns_all_records_in_order(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     for table in snap.tables.index:
@@ -237,6 +244,7 @@ def test_objects_returns_all_records_in_order(open_: Open) -> None:
             assert found == [snap.get(table, key) for key in snap.deployments.index]
 
 
+@pytest.mark.runs("ci")
 def test_objects_can_return_selected_fields(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     whole = list(snap.objects("allocs"))
@@ -304,6 +312,7 @@ def test_a_header_with_content_is_separate_from_the_records(header: bytes, open_
     assert open_(forge.archive(header)).header == header
 
 
+@pytest.mark.runs("ci")
 def test_arrow_has_the_columns_of_the_table(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     flat, nested = snap.arrow("jobs"), snap.arrow("jobs", nested=True)
@@ -318,6 +327,7 @@ def test_arrow_has_the_columns_of_the_table(open_: Open) -> None:
 # -- search
 
 
+@pytest.mark.runs("ci")
 def test_a_search_returns_table_key_path_and_context(open_: Open) -> None:
     group = {
         "Name": "front",
@@ -341,6 +351,7 @@ def test_a_search_returns_table_key_path_and_context(open_: Open) -> None:
     assert [*snap.search(b"needle").itertuples()] == [*found.itertuples()]
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("length", "ellipsis"), [(0, ""), (1, ""), (40, ""), (41, "…")])
 @pytest.mark.parametrize("letter", ["x", "é", "\N{HOT BEVERAGE}", "\N{SNOWMAN}"])
 def test_the_context_has_40_characters_on_each_side(length: int, ellipsis: str, letter: str, open_: Open) -> None:
@@ -356,6 +367,7 @@ def test_a_search_finds_keys_of_maps(open_: Open) -> None:
     ]
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.filterwarnings("ignore:Not searched")  # The variable is made up.
 def test_a_search_finds_bytes(open_: Open) -> None:
     snap = open_(samples.archive({"variables": [{"Namespace": "a", "Path": "b", "Data": b"\xff\x00needle\xfe"}]}))
@@ -363,6 +375,7 @@ def test_a_search_finds_bytes(open_: Open) -> None:
     assert list(snap.search(b"\x00need").Context) == ["\N{REPLACEMENT CHARACTER}\0needle\N{REPLACEMENT CHARACTER}"]
 
 
+@pytest.mark.runs("ci")
 def test_a_search_finds_all_places_in_a_record(open_: Open) -> None:
     row = {"ID": "n", "Name": "needle needle", "Links": {"a": "needle", "b": "needle"}}
     # The type byte 64 is "@", so "@\x81" is only found across two records.
@@ -374,6 +387,7 @@ def test_a_search_finds_all_places_in_a_record(open_: Open) -> None:
     assert list(snap.search(b"\x80@").Path) == [], "in the header"
 
 
+@pytest.mark.runs("ci")
 def test_a_search_is_case_sensitive_and_can_be_empty(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     for nothing in ("NOMAD-NOWHERE", b"\xde\xad\xbe\xef\x99", "JobModifyIndex"):
@@ -402,6 +416,7 @@ def test_every_job_is_found_by_its_id(archive: str, open_: Open) -> None:
 # -- representation
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("archive", ARCHIVES)
 def test_repr_and_html_describe_the_snapshot(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))

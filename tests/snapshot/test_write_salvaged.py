@@ -51,6 +51,7 @@ def test_an_intact_archive_opens_as_usual(name: str, opened: Open, open_: Open) 
     assert list(snap.raw()) == list(whole.raw())
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("name", RAFT_DIRECTORIES)
 def test_an_intact_raft_directory_opens_as_usual(name: str, open_: Open) -> None:
     assert open_(ROOT / name, salvage=True).salvage is None
@@ -61,7 +62,7 @@ def test_a_damaged_archive_is_an_error_without_salvage() -> None:
         snapkit.open(CUT)
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("source", ["bytes", "path", "stream", "url"])
 def test_a_truncated_archive_gives_the_records_before_the_cut(
     source: str, open_: Open, opened: Open, tmp_path: Path
@@ -81,6 +82,7 @@ def test_a_truncated_archive_gives_the_records_before_the_cut(
     assert len(snap.acl_tokens) == 0
 
 
+@pytest.mark.runs("ci")
 def test_its_representation_says_that_it_was_salvaged(open_: Open) -> None:
     snap = open_(CUT, salvage=True)
     assert f": SALVAGED: {snap.salvage}; " in repr(snap)
@@ -126,6 +128,7 @@ def cut(open_: Open) -> snapkit.Snapshot:
     return open_(CUT, salvage=True)
 
 
+@pytest.mark.runs("ci")
 def test_an_exported_folder_has_a_note(cut: snapkit.Snapshot, tmp_path: Path) -> None:
     export(cut, tmp_path / "out", tables=["jobs", "nodes"])
     note = tmp_path / "out" / "SALVAGED.txt"
@@ -163,6 +166,7 @@ def test_an_exported_file_must_have_salvaged_in_its_name(suffix: str, cut: snapk
     export(cut, tmp_path / f"jobs.salvaged{suffix}", tables=["jobs"])
 
 
+@pytest.mark.runs("ci")
 def test_an_intact_snapshot_gets_no_note(opened: Open, tmp_path: Path) -> None:
     snap = opened("v1.4.14/tuesday")
     export(snap, tmp_path / "out", tables=["jobs"])
@@ -207,12 +211,14 @@ def test_a_lost_meta_json_is_replaced_by_a_plausible_one(open_: Open, tmp_path: 
     assert list(again.raw()) == list(snap.raw())
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("form", ["sqlite", "duckdb"])
 def test_a_database_with_one_table_tells_of_the_salvage_too(form: str, open_: Open, tmp_path: Path) -> None:
     export(open_(forge.LITTLE[:-1], salvage=True), tmp_path / f"out.{form}", tables=["indexes"])
     assert b"_snapkit_salvage" in (tmp_path / f"out.{form}").read_bytes()
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     "source",
     [CUT, forge.gzipped(forge.tar([("meta.json", b"{"), *forge.members(forge.LITTLE)[1:]]))],
@@ -241,6 +247,7 @@ def test_an_archive_that_others_can_read_gets_a_warning(
         write(open_(forge.archive(forge.LITTLE)), tmp_path / "new.snap")
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("source", [forge.LITTLE[:-1], forge.archive(forge.LITTLE)], ids=["state", "intact archive"])
 def test_each_copy_of_a_file_is_marked(source: bytes, open_: Open, tmp_path: Path) -> None:
     write_salvaged(open_(source, salvage=True), tmp_path / "new.snap")

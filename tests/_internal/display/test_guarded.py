@@ -286,7 +286,7 @@ def test_a_masked_column_gives_the_answers_of_its_real_values(column):
     assert {code: (answer, truths[code]) for code, answer in answers.items() if answer != truths[code]} == {}
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("column", ["a path", "a masked part"])
 def test_what_would_show_a_real_value_is_refused(column):
     answers = {code: outcome(code, column, False) for code in lines(REFUSED)}
@@ -398,7 +398,7 @@ ABOUT_ITEMS = """
 """
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("table", "column", "item"), LISTS)
 def test_a_question_about_items_needs_explode(table, column, item):
     f = snapshot().table(table, [column]).reset_index(drop=True).rename(columns={column: "c"})
@@ -458,7 +458,6 @@ def test_a_whole_object_stays_json():
 # -- integers
 
 
-@pytest.mark.runs("always")
 def test_integers_do_not_wrap_around(opened):
     snap = opened("every-table/every-table")
     for table in snap.tables.index:
@@ -515,7 +514,6 @@ def test_duckdb_groups_by_masks_and_refuses_to_compare_them_with_text():
                 database.sql(f'SELECT count(*) FROM t WHERE "Env.RACK" {test}').fetchall()
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("text", ["=1+1", "#N/A", "#DIV/0!", "#NAME?"])
 def test_no_sheet_has_a_formula_or_an_error_cell(text):
     openpyxl = pytest.importorskip("openpyxl")

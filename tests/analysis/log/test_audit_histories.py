@@ -22,7 +22,7 @@ from snapkit.errors import SnapshotError
 from tests._internal.raftlog.disks import damaged_disk, unpacked
 from tests.cli import output_of, run
 
-pytestmark = [pytest.mark.runs("always"), pytest.mark.filterwarnings("ignore:This Raft log is from other servers")]
+pytestmark = pytest.mark.filterwarnings("ignore:This Raft log is from other servers")
 SKEWS = [0, -100, -86_400, 3_600]  # seconds. With -100, the times of both servers overlap
 
 
@@ -83,7 +83,7 @@ def as_format_1(path: Path, without: range = range(0)) -> None:
     copy_of_newest(path).write_bytes(lines[-1])
 
 
-@pytest.mark.runs("always", cases=4)
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("is_format_1", [False, True])
 @pytest.mark.parametrize("skew", SKEWS)
 @pytest.mark.parametrize("covered", [92, 197, 227])  # so the new index is higher, equal and lower
@@ -117,6 +117,7 @@ def test_what_new_servers_have_truncated_is_missing(old, new, path, is_format_1)
     assert_has(path, part(old), part(new, first=140), missing=((1, 139),))
 
 
+@pytest.mark.runs("always")
 def test_a_truncated_log_that_begins_at_the_next_index_is_told_apart_by_its_servers(old, new, path):
     append(part(old, last=139), path)
     truncated = part(new, first=140)
@@ -124,6 +125,7 @@ def test_a_truncated_log_that_begins_at_the_next_index_is_told_apart_by_its_serv
     assert append(truncated, path).missing == (1, 139)
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("is_format_1", [False, True])
 @pytest.mark.parametrize(("first", "last"), [(1, 226), (1, 40), (30, 60), (150, 200)])
 def test_a_server_that_lags_adds_nothing(old, path, first, last, is_format_1):
@@ -143,6 +145,7 @@ def test_a_restore_on_the_same_servers_leaves_nothing_missing(weeks, path):
     assert_has(path, part(log))
 
 
+@pytest.mark.runs("always")
 def test_entries_that_a_new_leader_has_replaced_are_read_again(old, path):
     append(part(old, last=200), path)
     tail = tuple(replace(shifted(entry, 1), term=4) for entry in old.entries[120:])
@@ -152,6 +155,7 @@ def test_entries_that_a_new_leader_has_replaced_are_read_again(old, path):
     assert_has(path, part(old, last=200), Log(replace(old, entries=tail), []))
 
 
+@pytest.mark.runs("always")
 def test_the_writes_that_format_1_skipped_are_added(old, new, path):
     append(part(old, last=140), path)
     first = len(path.read_bytes().splitlines()) + 1

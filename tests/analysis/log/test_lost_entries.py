@@ -17,7 +17,6 @@ from tests._internal.raftlog.servers import data_directory
 from tests.cli import run
 from tests.conftest import DATA
 
-pytestmark = pytest.mark.runs("always")
 BACKUPS = [DATA / "who-did-it/monday.snap", DATA / "who-did-it/friday.snap"]
 LOST = "Entries 33 to 36 are lost."
 
@@ -55,6 +54,7 @@ def test_a_log_that_is_open_already_warns_again(damaged):
     assert any(LOST in str(each.message) for each in caught)
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("options", [[], ["--json"]])
 @pytest.mark.parametrize(
     "command",
@@ -72,6 +72,7 @@ def test_a_command_prints_what_is_left_and_fails(damaged, command, options):
         assert LOST in ran.out
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("damage", ["intact", "freelist", "branch"])
 def test_damage_that_destroys_no_entry_does_not_count(tmp_path, damage):
     assert read_entries(damaged_disk("1.9.7-restored", damage, tmp_path)).loss == ""

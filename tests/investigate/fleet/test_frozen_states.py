@@ -127,7 +127,6 @@ def test_saves_within_minutes_and_copies_of_a_file_are_not_frozen(tmp_path):
     assert (result.status, result.clusters[0].age) == (0, timedelta(hours=5, minutes=51))
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("keep", [{"last": 1}, {"daily": 2}])
 def test_pruning_never_makes_a_frozen_state_look_fresh(keep, tmp_path):
     for night, index in enumerate([10, 20, 30, 30, 30, 30, 30, 40, 50]):
@@ -148,7 +147,6 @@ def test_the_repeats_of_a_frozen_state_fill_no_rule(tmp_path):
     assert (tmp_path / "20261100.snap").exists()
 
 
-@pytest.mark.runs("always")
 def test_the_first_and_the_last_save_of_a_past_freeze_stay(tmp_path):
     for night, index in enumerate([10, 30, 30, 30, 40]):
         written(tmp_path, f"2026110{night}.snap", made(HERE, START + night * DAY, index))

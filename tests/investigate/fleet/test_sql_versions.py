@@ -20,7 +20,6 @@ def catalog():
     return Catalog(LARGER, workers=1)
 
 
-@pytest.mark.runs("always")
 def test_nodes_of_1_11_are_newer_than_1_9(catalog):
     query = "SELECT Attributes->>'nomad.version' AS v, v < '1.9.0' AS Old, count(*) AS n FROM nodes GROUP BY ALL"
     assert catalog.sql(query).to_dict("records") == [{"v": "1.11.3", "Old": False, "n": 10}]
@@ -60,7 +59,6 @@ def test_numbers_other_text_and_null_compare_as_in_duckdb(catalog):
     assert list(rows.iloc[0]) == [True] * 4
 
 
-@pytest.mark.runs("always")
 def test_a_column_without_an_alias_is_named_after_the_comparison(catalog):
     assert list(catalog.sql("SELECT v < '1.9.0' FROM (SELECT '1.10.0' AS v)")) == ["(v < '1.9.0')"]
 

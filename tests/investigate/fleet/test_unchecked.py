@@ -13,8 +13,6 @@ from snapkit.investigate.fleet.store import StoreError
 from tests.cli import run
 from tests.investigate.fleet.series import START, THERE, made, written
 
-pytestmark = pytest.mark.runs("always")
-
 DAY = timedelta(days=1)
 IDENTITY = pyrage.x25519.Identity.generate()
 SEALED = pyrage.encrypt(made(created=START + DAY, index=200), [IDENTITY.to_public()])
@@ -55,7 +53,6 @@ def test_a_backup_without_its_key_fails_the_checks(name):
     assert check_backups(Catalog("b", identity=str(IDENTITY)), now=START + DAY).ok
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "words", ["sql b FROM(snapshots)", "list b", "growth b", "history b jobs a", "when b jobs a Stop=true"]
 )
@@ -67,6 +64,7 @@ def test_a_backup_without_its_key_fails_the_queries(words, identity):
     assert (ran.status, "could not be read" in ran.err, "n-1102.snap.age" in ran.err) == (2, True, True)
 
 
+@pytest.mark.runs("always")
 def test_the_findings_of_a_catalog_need_all_backups():
     build("prod/n-1101.snap")
     written(Path("b/prod"), "n-1102.snap.age", SEALED)
@@ -75,6 +73,7 @@ def test_the_findings_of_a_catalog_need_all_backups():
         Catalog("b").findings  # noqa: B018
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("name", "data"), [("nomad-keystore.tar.age", SEALED), ("n-1102.snap.enc", b"Salted__" * 9)], ids=["age", "openssl"]
 )
@@ -108,6 +107,7 @@ def test_without_a_schedule_a_backup_is_too_old_after_ten_and_a_half_days():
     assert [check_backups("b", now=START + days * DAY).status for days in (0, 10, 11)] == [0, 0, 1]
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "names",
     [
@@ -130,6 +130,7 @@ def test_the_directory_of_a_cluster_needs_a_backup(names):
     assert without_backup("b") == [names.split()[-1].removeprefix("eu/").partition("/")[0]]
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "names",
     [
@@ -151,6 +152,7 @@ def test_other_directories_may_be_empty(names):
     assert without_backup("b") == []
 
 
+@pytest.mark.runs("always")
 def test_a_failed_save_of_a_script_is_no_backup():
     written(Path("b/prod"), "1101.tgz", made())
     written(Path("b/stage"), "1101.tgz", b"Permission denied\n")
@@ -189,13 +191,13 @@ def test_a_retired_cluster_may_leave_its_directory(sources):
     assert without_backup(sources, store="store") == []
 
 
+@pytest.mark.runs("always")
 def test_the_retired_clusters_of_a_newer_snapkit_are_refused():
     build("prod/a.snap")
     written(Path("store"), "forgotten.json", b'{"schema": "snapkit.forgotten/2", "backups": []}')
     assert "A newer snapkit wrote this" in run("fleet", "check", "b", "--store", "store").err
 
 
-@pytest.mark.runs("ci")
 def test_a_bucket_has_empty_directories_too(s3):
     for name in ("stage/", "2026-10/", "test/a.snap.part", "logs/cron.log"):
         s3.put(name, b"")
@@ -209,6 +211,7 @@ def test_a_bucket_has_empty_directories_too(s3):
 # -- not encrypted
 
 
+@pytest.mark.runs("always")
 def test_the_plaintext_of_a_failed_encryption_is_reported_once_and_pruned_as_usual():
     def check(night):
         options = "--store", "store", "--only-new", "--keep", "daily=2", "--prune", "--now", f"2026-11-0{night}"

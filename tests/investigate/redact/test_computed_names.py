@@ -27,7 +27,7 @@ def redacted(original, folder, profile="share"):
         return b"".join(copy.chunks())
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=9)
 @pytest.mark.parametrize("profile", ["share", "training"])
 @pytest.mark.parametrize(
     "case",

@@ -102,7 +102,7 @@ def test_another_spelling_is_no_new_access(old, new) -> None:
     assert finding.checks == ("triage.job-settings-changed",)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     "config",
     [

@@ -29,7 +29,7 @@ def lines_of(table, *names):
     return [line for line in found.lines if line.actions[0].latest_index >= entries[0].index]
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=2)
 @pytest.mark.parametrize("name", ["data", None])
 @pytest.mark.parametrize("table", REGISTRATIONS)
 def test_a_registration_of_any_object_is_listed(table, name):

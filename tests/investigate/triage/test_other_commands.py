@@ -29,7 +29,6 @@ def rules(*steps):
     return {finding.check.removeprefix("triage.") for finding in snapkit.triage(*snapshots(*steps)).finding_list}
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize(("line", "rule"), [(REVERSE_SHELL, "job-opens-shell"), (MINER, "job-mines")])
 def test_a_reverse_shell_or_a_miner_is_found(place, line, rule):
     assert rule in rules(job_with(place, "true"), job_with(place, line))
@@ -43,7 +42,7 @@ def test_an_ordinary_command_raises_no_finding(place, line):
     assert rules(job(), job_with(place, line)) == rules(job(), job_with(place, "true"))
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("ordinary", "attack", "rule"),
     [

@@ -112,6 +112,7 @@ def expiring(name, after):
 # -- other tokens
 
 
+@pytest.mark.runs("ci")
 def test_each_readable_client_token_adds_only_what_it_can_read():
     chain = [
         reads("a", "a"),
@@ -128,6 +129,7 @@ def test_each_readable_client_token_adds_only_what_it_can_read():
     assert why["second"] == 'the exposed token "first" could read its secret in the variable default/a/token'
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     "writes",
     [
@@ -156,6 +158,7 @@ def test_a_readable_token_that_can_save_snapshots_leads_to_a_lock_out():
     assert locks_out(without_log([*START, *backup]))
 
 
+@pytest.mark.runs("ci")
 def test_a_controlled_task_leads_to_the_tokens_that_it_can_read():
     task = reads("task", "ci", JobACL={"Namespace": "default", "JobID": "base"})
     writes = [*START, task, token("next", "bank"), pasted("ci", "next")]
@@ -171,6 +174,7 @@ def test_a_token_stays_exposed_after_its_copy_is_gone_and_counts_with_its_later_
     assert exposed(listed) == {"next", "site/token", "bank/key"}
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("listing", [with_log, without_log, lambda *steps: without_log([*steps[0], *steps[1]])])
 @pytest.mark.parametrize(("lifetime", "expected"), [(1, False), (4, True)])
 def test_a_token_counts_only_if_it_could_be_read_before_it_expired(listing, lifetime, expected):
@@ -202,6 +206,7 @@ WIDE_AND_NARROW = {
 }
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("listing", [with_log, without_log])
 @pytest.mark.parametrize("kind", WIDE_AND_NARROW)
 def test_narrowed_permissions_count_for_what_existed_until_then(kind, listing):
@@ -210,6 +215,7 @@ def test_narrowed_permissions_count_for_what_existed_until_then(kind, listing):
     assert exposed(listed) == {"leaked", "bank/key", "bank/early"}
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("kind", WIDE_AND_NARROW)
 def test_permissions_between_two_backups_are_evaluated_with_the_log_and_named_without(kind):
     steps = [*START, role("site"), LINKED], list(WIDE_AND_NARROW[kind])
@@ -235,6 +241,7 @@ def test_changes_to_the_permissions_of_others_need_no_check():
 # -- what only the log has
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("backups", [1, 2])
 def test_a_chain_that_only_the_log_has_is_followed(backups):
     brief = [token("brief", "team"), policy("read"), pasted("site", "brief"), env("import", API_KEY="hunter2")]

@@ -65,7 +65,6 @@ def saved(folder, steps):
     return folder
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", GOES_ON)
 def test_an_old_attack_that_is_still_registered_fails(name) -> None:
     found = triage(snapshots(*GOES_ON[name]))
@@ -181,7 +180,6 @@ def test_the_command_exits_with_2_for_a_damaged_log(damaged_server) -> None:
         assert run("triage", DATA / "who-did-it" / "*.snap", "--log", damaged_server, *options).status == 2
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize(("week", "status"), [("outage", 2), ("intrusion", 1)])
 def test_a_backup_that_was_skipped_as_damaged_makes_the_answer_incomplete(tmp_path, week, status) -> None:
     for day in ("monday", "tuesday", "wednesday"):

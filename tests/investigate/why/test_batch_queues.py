@@ -56,7 +56,6 @@ def test_a_corrected_job_waits_behind_its_earlier_version(tmp_path):
     assert "behind its earlier version" in snapkit.health(path).Why["research", "needs-arm"]
 
 
-@pytest.mark.runs("always")
 def test_queued_jobs_are_no_backlog():
     assert backlog(of_2_1(5)) == []
     assert backlog(of_2_1(9)) == ["export"]  # Its pool has no queue.

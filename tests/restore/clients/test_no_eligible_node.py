@@ -22,7 +22,7 @@ def drained(recovery, *, ran=True, eligible=(), silent=(), is_first=False):
     return recovery.check()
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("facts", "is_ok"),
     [

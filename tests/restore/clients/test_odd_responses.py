@@ -69,7 +69,7 @@ def with_value(field, replacement):
     return lambda value: value | {field: replacement} if field in value else value
 
 
-@pytest.mark.runs("always", cases=1)
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize("omit", [without, lambda field: with_value(field, None)], ids=["missing", "null"])
 def test_no_missing_field_stops_a_repair_or_harms_a_live_allocation(repair, omit):
     seen = set()

@@ -480,7 +480,7 @@ def test_a_job_that_ends_during_the_repair_needs_its_own_confirmation(journal):
     assert confirmed == ["first", "later"]
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("change", ["none", "alive", "silent", "no status", "data deleted"])
 def test_a_sticky_allocation_is_looked_at_again_before_it_is_handed_over(journal, monkeypatch, change):
     cluster = MockCluster()

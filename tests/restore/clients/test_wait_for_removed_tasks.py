@@ -50,7 +50,7 @@ def test_an_allocation_is_queued_only_while_two_others_stop(others, seconds):
     assert queue_time(others) == seconds
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("has_acls", "version", "busy_for", "waited"),
     [
@@ -75,7 +75,6 @@ def test_a_singleton_waits_for_its_client_or_else_for_the_queue(recovery, has_ac
     assert waited <= first_stop(recovery) < waited + 15
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize(("has_acls", "waited"), [(False, 0), (True, MIN_STOP_TIMEOUT)])
 def test_a_job_that_takes_too_long_is_left_down_unless_it_is_named(recovery, has_acls, waited):
     recovery.release("single", kill_timeout=600)
@@ -93,7 +92,6 @@ def test_a_job_that_takes_too_long_is_left_down_unless_it_is_named(recovery, has
     assert recovery.restarted == {"single"}
 
 
-@pytest.mark.runs("always")
 def test_one_failed_request_does_not_end_the_wait_for_an_overdue_client(recovery, monkeypatch):
     failures = [ClusterError("The server closed the connection.")]
 
@@ -132,7 +130,6 @@ def test_a_client_without_a_probe_holds_its_singletons_back(recovery):
     assert "n1, which got no probe" in recovery.steps[0].text
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize(("has_acls", "waited"), [(True, 70), (False, 33)])
 def test_on_new_servers_any_client_may_have_the_newer_task(recovery, has_acls, waited):
     recovery.lose("single")
@@ -162,7 +159,7 @@ def test_without_a_safety_snapshot_a_client_without_a_probe_counts_in_each_run(r
     assert recovery.restarted == {"single"}
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("earlier_probes", [None, IGNORES])
 def test_on_new_servers_a_failed_probe_holds_the_singletons_back(recovery, monkeypatch, earlier_probes):
     def fail(*_):
@@ -177,7 +174,6 @@ def test_on_new_servers_a_failed_probe_holds_the_singletons_back(recovery, monke
     assert recovery.restarted == {"single"}
 
 
-@pytest.mark.runs("always")
 def test_a_rollback_waits_for_the_task_that_its_restore_is_still_stopping(recovery):
     recovery.lose("single")
     recovery.add_newer("unrelated")
@@ -193,7 +189,6 @@ def test_a_system_job_waits_only_for_its_own_node(recovery):
     assert 30 <= first_stop(recovery) < 45
 
 
-@pytest.mark.runs("always")
 def test_a_job_waits_for_the_slowest_of_its_groups(recovery):
     recovery.cluster.has_acls = False
     dead = [Allocation(seconds, ("default", "web"), "service", "lost") for seconds in ("10", "90", "20")]
@@ -202,7 +197,6 @@ def test_a_job_waits_for_the_slowest_of_its_groups(recovery):
     assert time.monotonic() >= 90
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("group", [{"EphemeralDisk": {"Sticky": True}}, {"Volumes": {"data": {"Type": "host"}}}])
 def test_replicas_with_data_wait_for_their_newer_tasks_too(recovery, group):
     recovery.release("db", ["n0", "n1"], group=group)
@@ -213,7 +207,6 @@ def test_replicas_with_data_wait_for_their_newer_tasks_too(recovery, group):
 # -- the offer
 
 
-@pytest.mark.runs("always")
 def test_the_offer_has_only_safe_jobs_and_comes_after_their_newer_tasks(recovery):
     recovery.release("web", ["n0", "n1"])
     recovery.release("db", sticky=True)
@@ -296,7 +289,7 @@ def test_there_is_no_offer_while_a_removed_task_can_not_be_reached(recovery):
     assert offered(recovery, orphans=[Orphan(("default", "other"), False, "n9", "n9")]).offers == []
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("obstacle", ["new servers", "ignoring client", "silent client", "slow task"])
 def test_there_is_no_offer_unless_it_is_safe(recovery, obstacle):
     recovery.release("web", node="n0")
@@ -306,7 +299,7 @@ def test_there_is_no_offer_unless_it_is_safe(recovery, obstacle):
     assert offered(recovery, IGNORES if obstacle == "ignoring client" else FOLLOWS, counts_down=True).offers == []
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("check", [None, CLIENT_ASLEEP, "check.differs"], ids=["no probe", "asleep", "wrong state"])
 def test_there_is_no_offer_unless_the_clients_act_on_the_right_state(recovery, check):
     recovery.release("web")
@@ -329,7 +322,7 @@ def test_a_job_of_which_a_part_may_run_is_not_offered(recovery):
     assert safe_to_restart(recovery.session, recovery.checked.workloads) == []
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("has_safety_snapshot", [False, True])
 def test_enter_restarts_no_job_that_may_have_been_stopped_on_purpose(recovery, has_safety_snapshot):
     for number in range(MAX_QUESTIONS + 1):
@@ -362,7 +355,7 @@ def test_a_script_that_restarts_a_job_without_its_data_gets_the_name_of_the_copy
     assert "newer-db.tar on n0" in warning.message
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("sticky", [True, False])
 def test_the_advice_to_restart_another_job_by_name_puts_the_data_first(recovery, sticky):
     recovery.has_tar_commands = True

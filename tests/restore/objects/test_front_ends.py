@@ -100,7 +100,6 @@ FORMS = {
 }
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("form", FORMS)
 def test_python_chooses_among_the_backups_of_each_form(form):
     with live(ACCIDENTS / "3.snap") as client:
@@ -174,7 +173,7 @@ def a_damaged_file(folder):
     return "jobs/blog/site"
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize(
     ("fill", "words", "stops_runbook"),
     [
@@ -203,7 +202,6 @@ def test_a_choice_in_doubt_is_refused_in_each_front_end(fill, words, stops_runbo
             assert (verdict.status, "1 newer backup could not be used" in verdict.text) == ("warning", True)
 
 
-@pytest.mark.runs("always")
 def test_the_runbook_plans_no_other_objects_from_a_backup_that_it_chose_for_some():
     with live(ACCIDENTS / "3.snap") as client:
         runbook = snapkit.RecoverObjects(address=client.address, backup=ACCIDENTS)

@@ -16,7 +16,6 @@ WARNING = "ANOTHER CLUSTER"
 FAILS = "fails"
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("server", "keys", "expected"),
     [
@@ -56,7 +55,7 @@ def test_only_a_cluster_that_ran_beside_the_backup_is_another_one(server, keys, 
     assert bool(origin.warning) == (expected == "warning")
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=3)
 @pytest.mark.parametrize(
     ("job", "variable", "seconds", "replaces", "is_refused"),
     [

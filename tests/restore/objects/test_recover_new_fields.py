@@ -28,7 +28,6 @@ def actions(backup, live, *objects, version=""):
     return {step.obj.key[-1]: step.action for step in steps if step.action not in ("same", "omit")}
 
 
-@pytest.mark.runs("always")
 def test_batch_jobs_that_have_only_left_their_queue_are_not_written():
     assert actions(3, 4) == {"train-a": "update", "render": "update"}
     assert actions(3, 4, *(f"jobs/research/train-{each}" for each in "bcd")) == {}
@@ -159,7 +158,7 @@ def newer(monkeypatch):
         yield snapkit.Client(cluster.address, token=cluster.token)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(("diff", "expected"), [("None", []), ("Edited", ["Later"]), (None, ["Later"])])
 def test_the_plan_decides_about_a_job_that_was_submitted_again(newer, diff, expected):
     newer.diff = diff

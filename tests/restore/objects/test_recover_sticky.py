@@ -41,7 +41,6 @@ def client(tmp_path, monkeypatch):
         yield client
 
 
-@pytest.mark.runs("always")
 def test_the_command_warns_before_it_writes(client, monkeypatch):
     arguments = ("recover", "night.snap", "jobs/*/*", "--overwrite")
     ran = run(*arguments, "--dry-run", "--json")

@@ -31,7 +31,6 @@ def client(tmp_path, monkeypatch):
         yield client
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("selection", [["--changed", "jobs"], ["jobs/*/*"]])
 def test_a_selection_of_many_jobs_writes_only_the_others(client, selection):
     client.delete("/v1/job/web", namespace="shop", purge="true")

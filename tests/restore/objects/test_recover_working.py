@@ -177,7 +177,6 @@ def test_the_files_name_the_policies_that_applied_to_a_task(attached, applies, t
     assert ("acl_policies/read" in " ".join(file.notes)) is applies
 
 
-@pytest.mark.runs("always")
 def test_a_job_of_another_type_is_blocked_and_why_prints_no_command():
     with live(RELEASES / "3.snap"):
         ran = run("recover", RELEASES / "2.snap", "jobs/store/exporter", "--overwrite", "--dry-run")

@@ -189,7 +189,7 @@ def orphans_of(cluster, status, synced_nodes=()):
         return find_orphans(cluster, replaced, restored, synced_nodes)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("status", "silent", "synced_nodes", "count"),
     [
@@ -209,7 +209,6 @@ def test_removed_allocations_are_orphans_while_their_client_cannot_be_reached(
     assert len(orphans_of(recovery.cluster, status, synced_nodes)) == count
 
 
-@pytest.mark.runs("always")
 def test_a_job_that_may_run_on_an_unreachable_client_is_restarted_only_by_name(recovery):
     recovery.has_new_servers = False
     recovery.lose("single")

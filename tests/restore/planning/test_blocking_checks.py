@@ -25,6 +25,7 @@ pytestmark = pytest.mark.runs("always")
 DENIED = (403, "Permission denied")
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     ("backup", "check"),
     [
@@ -40,11 +41,13 @@ def test_a_backup_that_would_not_work_is_an_error(small, backup, check):
     assert check in errors(snapkit.preflight(small.client, backup))
 
 
+@pytest.mark.runs("ci")
 def test_an_unpacked_backup_is_an_error(small, tmp_path):
     snapkit.unpack(BACKUP, tmp_path / "unpacked")
     assert errors(snapkit.preflight(small.client, tmp_path / "unpacked")) == ["preflight.not-an-archive"]
 
 
+@pytest.mark.runs("ci")
 def test_an_error_of_verify_blocks_the_restore(small):
     backup = small_state("backup", 10, jobs=[job("web")])
     assert "refs.job-summary" in errors(snapkit.preflight(small.client, backup))
@@ -55,6 +58,7 @@ def test_an_unreadable_backup_has_no_plan(small):
         snapkit.plan_restore(small.client, BACKUP[:-20])
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.parametrize(
     ("servers", "check"),
     [
@@ -70,6 +74,7 @@ def test_servers_that_could_not_restore_are_an_error(small, monkeypatch, servers
     assert check in errors(snapkit.preflight(small.client, BACKUP))
 
 
+@pytest.mark.runs("always", cases=4)
 @pytest.mark.parametrize(
     ("path", "response", "check"),
     [
@@ -85,6 +90,7 @@ def test_a_failed_request_is_an_error(small, monkeypatch, path, response, check)
     assert errors(snapkit.preflight(small.client, BACKUP)) == [check]
 
 
+@pytest.mark.runs("ci")
 def test_no_leader_and_no_directory_are_errors(small, tmp_path):
     small.cluster.faults = Faults(no_leader=True)
     report = snapkit.preflight(small.client, BACKUP, folder=tmp_path / "missing")
@@ -98,11 +104,13 @@ def test_a_region_without_known_servers_is_an_error():
     assert "error" in {finding.severity for finding in inputs.findings}
 
 
+@pytest.mark.runs("ci")
 def test_a_client_token_is_an_error(small, monkeypatch):
     monkeypatch.setattr(small.client, "self_token", lambda **_: {"AccessorID": "a", "SecretID": "s", "Type": "client"})
     assert errors(snapkit.preflight(small.client, BACKUP)) == ["preflight.token"]
 
 
+@pytest.mark.runs("ci")
 def test_an_unsaved_disk_is_an_error_of_the_plan(small, monkeypatch):
     with snapkit.open(node_states.state([alloc("new", DB)])) as live, snapkit.open(node_states.BACKUP) as backup:
         jobs = job_effects(live, backup, ())

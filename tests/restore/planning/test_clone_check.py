@@ -63,6 +63,7 @@ def is_refused(state, backup=BACKUP, *, restored_at=25, release="1.11.3"):
         return clone_check.is_from_clone(client, current, saved, "journals")
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("state", "cluster", "expected"),
     [
@@ -80,6 +81,7 @@ def test_only_a_cluster_that_never_had_the_state_refuses_it(state, cluster, expe
     assert is_refused(state, **cluster) == expected
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("folder", "change", "expected"),
     [

@@ -24,8 +24,6 @@ from tests.restore.restoring import CONFIRM, failing
 from tests.restore.small_restores import BACKUP, small_state
 from tests.support import forge
 
-pytestmark = pytest.mark.runs("always")
-
 STAGING = "0123abcd"
 #: What the prompt says about each error.
 SHOWN = {OTHER_CLUSTER: "ANOTHER CLUSTER", WOULD_UNDO: "UNDOES A LOCK-OUT", COPY: "NOT A BACKUP"}
@@ -149,6 +147,7 @@ def test_a_plan_with_an_accepted_error_ends_with_a_command_that_works(small):
     assert small.policies == {"backup"}
 
 
+@pytest.mark.runs("always", cases=3)
 @pytest.mark.parametrize(
     ("backup", "is_in_use", "errors"),
     [
@@ -165,7 +164,6 @@ def test_only_a_restore_that_destroys_something_has_an_error(small, backup, is_i
     assert [error.check for error in snapkit.plan_restore(small.client, backup).errors()] == errors
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("check", DELIBERATE)
 def test_an_accepted_error_does_not_stop_the_resume(small, check):
     cause(small, check)
@@ -186,6 +184,7 @@ def test_a_repeated_upload_needs_consent_to_an_error_that_its_journal_lacks(smal
     assert (SHOWN[check] in resumed.err, prompt.called, small.policies) == (is_person, is_person, {"backup"})
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("is_person", [False, True])
 def test_a_rollback_needs_consent_to_undo_a_lock_out(small, prompt, is_person):
     small.apply()
@@ -223,6 +222,7 @@ def test_an_interrupted_rollback_keeps_the_consent_of_its_prompt(small):
     assert small.policies == {"live"}
 
 
+@pytest.mark.runs("always")
 def test_a_raise_of_the_index_does_not_undo_a_lock_out(small):
     small.apply()
     lock_out()
@@ -245,6 +245,7 @@ def test_a_misspelled_check_is_refused(small):
     assert small.policies == {"backup"}
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("error", [typer.Abort, ZeroDivisionError], ids=["end of the input", "crash"])
 def test_a_command_that_ends_before_its_upload_never_exits_with_1(small, prompt, error):
     prompt.side_effect = error

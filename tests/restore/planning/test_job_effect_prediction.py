@@ -24,7 +24,7 @@ def heirs(live, backup):
         return {disk.allocation: disk.to_allocation for job in job_effects(now, then, ()) for disk in job.disks}
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("allocs", "holder"),
     [
@@ -209,7 +209,6 @@ def test_a_restore_and_its_rollback_each_need_the_acceptance(friday, tmp_path):
     assert "check.data-lost" in set(outcome.to_frame()["Check"])
 
 
-@pytest.mark.runs("always")
 @pytest.mark.usefixtures("all_sticky")
 def test_a_resume_that_has_sent_nothing_needs_the_acceptance_too(runs, monkeypatch):
     with monkeypatch.context() as killed, pytest.raises(KeyboardInterrupt):  # noqa: PT012

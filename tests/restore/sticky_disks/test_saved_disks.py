@@ -59,7 +59,6 @@ def severities(recovery):
     return {place.removeprefix("job default/"): finding.severity for place, finding in findings.items()}
 
 
-@pytest.mark.runs("always")
 def test_only_a_saved_replica_is_held_back_and_only_until_its_data_is_in_place(saved):
     script = saved.session.sticky_script
     steps = saved.check(FOLLOWS)
@@ -74,7 +73,7 @@ def test_only_a_saved_replica_is_held_back_and_only_until_its_data_is_in_place(s
     assert script.listed() == saved.session.disk_record.pending == []
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("lost", ["alloc/data", "t/local"])
 def test_a_part_that_the_running_allocation_lacks_is_an_error_with_the_path_of_the_copy(saved, lost):
     put_back(saved.cluster)
@@ -131,7 +130,7 @@ def forget(cluster, allocation):
     cluster.allocs[allocation]["TaskStates"]["t"]["Events"].append({"Type": "Received", "Time": 3})
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("named", [[], ["default/db"]], ids=["lost", "named"])
 @pytest.mark.parametrize("collects", [True, False])
 def test_a_forgotten_allocation_is_not_stopped_on_a_client_that_collects_at_once(saved, collects, named):
@@ -200,7 +199,7 @@ def test_the_clients_show_which_disks_are_saved(recovery):
     assert [disk.save for disk in job.disks] == ["saved", "unsaved", "gone", "unsaved", "unknown"]
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("at_beginning", "now", "is_refused"),
     [((), (), True), ([DATA_LOST], (), False), ((), [DATA_LOST], False)],
@@ -234,7 +233,7 @@ def test_a_reschedule_during_the_upload_aborts_it(saved):
         require_no_move(saved.session)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("runs", "has_data", "waived", "source"),
     [(False, True, (), "new"), (True, False, (), "new"), (True, True, (), TARGET), (True, False, ["new"], TARGET)],
@@ -328,7 +327,7 @@ def restored_with(recovery, *disks, finished=True):
     recovery.journal.write("saved-disks", "done", disks=[list(disk) for disk in disks], finished=finished)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("reason", ["saved for the restore", "in the list", "none", "accepted"])
 def test_an_unsaved_disk_stops_a_rollback_unless_its_loss_is_accepted(undo, reason):
     session = undo.session
@@ -375,7 +374,7 @@ def test_a_rollback_of_an_unreadable_state_returns_the_saved_disks_unless_they_a
     assert inherited_record(undo.journal.entries, undo.session.sent) == DiskRecord()
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("case", ["has run before", "silent client", "has just exited"])
 def test_an_undo_prefers_the_current_disk_if_it_may_have_newer_data(saved, monkeypatch, case):
     cluster = saved.cluster
@@ -540,7 +539,7 @@ def test_the_repair_of_another_replica_never_stops_the_completed_one(completes, 
     assert [path.split("/")[3] for _, path in cluster.writes if path.endswith("-db/stop")] == stopped
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("is_saved", "kill_timeout", "stop_time", "waited"),
     [
@@ -566,7 +565,6 @@ def test_a_rollback_waits_for_the_task_of_a_saved_disk_but_not_for_ever(
     assert time.monotonic() == pytest.approx(waited, abs=2)
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("case", "waited"), [("its own", 205), ("a later disk", 0), ("runs again", 0), ("older", 0), ("superseded", 0)]
 )

@@ -133,7 +133,6 @@ def site(tmp_path):
     return Site(tmp_path)
 
 
-@pytest.mark.runs("always")
 def test_a_disk_reaches_its_node_whatever_the_names_are_and_nothing_is_deleted(site):
     site.run("save", SSH_USER="admin")
     site.restore()
@@ -171,7 +170,6 @@ def test_nothing_of_an_earlier_restore_passes_for_this_save(site):
     assert not marker.exists()
 
 
-@pytest.mark.runs("always")
 def test_no_data_is_put_back_before_the_restore_or_under_a_running_task(site):
     site.run("save")
     assert "not restored yet" in site.run("put-back", status=1)
@@ -181,7 +179,6 @@ def test_no_data_is_put_back_before_the_restore_or_under_a_running_task(site):
     assert site.rows(THEN, "*") == [OLD, OLD]
 
 
-@pytest.mark.runs("always")
 def test_a_renamed_task_gets_its_files_back_and_no_task_is_guessed(site):
     site.write(f"{NOW}/data/alloc/new/sidecar/local/rows", "sidecar")
     site.path(NOW, "new/without files/local").mkdir(parents=True)
@@ -328,7 +325,7 @@ def test_a_cancel_that_fails_halfway_leaves_no_finished_save(site):
     assert (site.path(THEN, "other").is_symlink(), site.script.has_finished_save()) == (False, False)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("missing", ["last night", f"{NOW}/data/alloc"], ids=["backup", "node"])
 def test_a_save_that_failed_does_not_look_like_one_without_disks(site, missing):
     (site.folder / missing).rename(site.folder / "elsewhere")
@@ -355,7 +352,6 @@ def test_a_running_allocation_without_a_directory_is_an_error_until_a_link_leads
     assert site.rows(THEN, OLD) == ["new", "new"]
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("state", ["running", "dead"])
 def test_a_stale_copy_does_not_pass_for_the_directory_that_the_client_has_noted(site, state):
     site.add(NOW, "new", state, 5)
@@ -463,7 +459,7 @@ def test_a_marker_follows_no_link_and_counts_only_in_each_part(site):
     assert list(site.folder.glob(".snapkit_*")) == []
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("node", [NOW, THEN], ids=["one node", "two nodes"])
 def test_a_copy_keeps_its_permissions_and_has_nothing_in_common_with_another(site, node):
     site.path(NOW, "new/my task").chmod(0o750)
@@ -512,7 +508,6 @@ def test_a_node_leaves_no_copy_of_its_state(site, monkeypatch):
     assert (site.call(NOW, "client_state"), list((site.folder / "tmp").iterdir())) == (b"{}", [])
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     "obstacle",
     ["source runs", "source is unlisted", "target starts", "target is replaced", "target is stopped", "read fails"],
@@ -538,7 +533,6 @@ def test_no_copy_is_put_in_place_unless_it_is_final_and_its_target_still_waits(s
     assert site.rows(THEN, "*") == [OLD, OLD]
 
 
-@pytest.mark.runs("always")
 def test_a_disk_that_its_client_never_removed_is_not_copied_onto_itself(site):
     site.save_quickly(NOW, "new")
     site.listed, restored = [], site.listed
@@ -548,7 +542,6 @@ def test_a_disk_that_its_client_never_removed_is_not_copied_onto_itself(site):
     assert site.path(NOW, "new.keep/alloc/data/.snapkit_new_new").exists()
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("case", ["old servers", "new servers", "no response", "restored target"])
 def test_a_cancel_keeps_the_link_unless_the_servers_list_its_allocation(site, case):
     site.script = replace(site.script, has_new_servers=case != "old servers")
@@ -559,7 +552,6 @@ def test_a_cancel_keeps_the_link_unless_the_servers_list_its_allocation(site, ca
     assert (site.path(NOW, "new").is_symlink(), list(site.targets)) == (True, ["new"])
 
 
-@pytest.mark.runs("always")
 def test_a_cancel_that_cannot_reach_a_node_keeps_the_list_but_not_as_finished(site):
     site.save_quickly()
     site.install("ssh", "exit 255")
@@ -567,7 +559,6 @@ def test_a_cancel_that_cannot_reach_a_node_keeps_the_list_but_not_as_finished(si
     assert (site.targets, site.script.has_finished_save()) == ({"new": OLD}, False)
 
 
-@pytest.mark.runs("always")
 def test_a_user_name_is_no_option_of_ssh_and_no_list_of_allocations_is_left(site):
     site.save_quickly()
     (site.folder / "tmp").mkdir()
@@ -575,7 +566,6 @@ def test_a_user_name_is_no_option_of_ssh_and_no_list_of_allocations_is_left(site
     assert [*site.folder.glob("logins"), *site.folder.glob("tmp/*")] == []
 
 
-@pytest.mark.runs("always")
 def test_a_save_removes_old_markers_and_fails_for_a_disk_that_it_cannot_keep(site):
     marker = site.path(THEN, f"{OLD}/alloc/data/.snapkit_new_{OLD}")
     marker.touch()
@@ -584,7 +574,6 @@ def test_a_save_removes_old_markers_and_fails_for_a_disk_that_it_cannot_keep(sit
     assert (marker.exists(), site.script.has_finished_save()) == (False, False)
 
 
-@pytest.mark.runs("always")
 def test_a_later_save_gives_each_replica_its_own_newest_disk_and_forgets_no_copy(site):
     group = {"Name": "g", "EphemeralDisk": {"Migrate": True}}
     system = {"Name": "logs.g[0]", "Job": {"Type": "system", "TaskGroups": [group]}}
@@ -606,7 +595,6 @@ def test_a_later_save_gives_each_replica_its_own_newest_disk_and_forgets_no_copy
     assert not site.script.has_finished_save(), "no agent uses one of the directories"
 
 
-@pytest.mark.runs("always")
 def test_new_servers_do_not_stand_in_for_a_client_whose_state_is_unreadable(site):
     site.script = replace(site.script, nodes=[NOW], has_new_servers=True)
     site.install("nomad", '[ "$2" = api ] && echo []')
@@ -615,7 +603,6 @@ def test_new_servers_do_not_stand_in_for_a_client_whose_state_is_unreadable(site
     assert not site.script.has_finished_save()
 
 
-@pytest.mark.runs("always")
 def test_without_the_state_of_its_client_an_open_log_holds_the_copy_back(site):
     name = str(uuid.uuid4())
     site.old = site.add(THEN, name, "running", 1)
@@ -628,7 +615,6 @@ def test_without_the_state_of_its_client_an_open_log_holds_the_copy_back(site):
     assert site.rows(THEN, name) == [name, name]
 
 
-@pytest.mark.runs("always")
 def test_the_copy_on_another_node_of_a_system_job_does_not_count(site):
     site.save_quickly()
     site.restore()
@@ -647,7 +633,6 @@ def test_the_list_of_an_earlier_version_replaces_no_newer_one(site, suffix):
     assert site.targets == {}
 
 
-@pytest.mark.runs("always")
 def test_no_disk_is_renamed_if_the_list_cannot_name_it(site):
     site.script = replace(site.script, nodes=[NOW])
     site.install("cp", f'case "$2" in *.tsv) exit 1;; esac; exec {shutil.which("cp")} "$@"')

@@ -19,7 +19,7 @@ BACKUP = {
 }
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("last_write", "places"),
     [

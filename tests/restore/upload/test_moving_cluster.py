@@ -102,7 +102,6 @@ def test_unfinished_runs_that_were_dispatched_after_the_plan_share_one_finding(r
     assert early not in loss
 
 
-@pytest.mark.runs("always")
 def test_a_rollback_saves_the_state_after_its_wait_for_sticky_tasks(runs, monkeypatch):
     runs.apply()
     monkeypatch.setattr(confirm_rollback, "wait_for_sticky_tasks", lambda *_: write(runs.client, "during-the-wait"))
@@ -118,7 +117,6 @@ def during_the_waits(monkeypatch, event):
     monkeypatch.setattr(procedure, "check_goal", lambda *arguments: (check_goal(*arguments), event())[0])
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("reports_snapshots", [True, False], ids=["server", "client"])
 def test_another_restore_after_the_check_is_an_error(reports_snapshots, runs, monkeypatch):
     if not reports_snapshots:
@@ -155,7 +153,7 @@ def latest(tmp_path):
     return Path(shutil.copy(THURSDAY, tmp_path / "latest.snap"))
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("replace_file", [rename_over, write_over])
 def test_a_file_that_is_replaced_during_the_safety_save_is_not_uploaded(replace_file, latest, runs):
     dialog = Dialog()
@@ -165,7 +163,6 @@ def test_a_file_that_is_replaced_during_the_safety_save_is_not_uploaded(replace_
     assert runs.is_friday()
 
 
-@pytest.mark.runs("always")
 def test_the_open_file_is_uploaded_whatever_becomes_of_its_name(latest, runs):
     assert runs.apply(latest, client=late(runs.client, first=lambda: rename_over(latest))).state_ok
     assert runs.is_thursday()
@@ -178,7 +175,6 @@ def test_a_write_into_the_open_file_aborts_the_upload(latest, runs):
     assert runs.is_friday()
 
 
-@pytest.mark.runs("always")
 def test_a_plan_has_the_hash_of_the_file_that_it_describes(latest, runs, monkeypatch):
     snapshot = snapkit.Client.snapshot
     with monkeypatch.context() as patch:

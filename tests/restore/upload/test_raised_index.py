@@ -52,6 +52,7 @@ def test_a_raised_index_is_never_lower_than_that_of_the_backup():
     assert raised_index.raised(10**15) > 10**15
 
 
+@pytest.mark.runs("ci")
 def test_the_state_is_saved_in_a_new_file_before_the_raise(small):
     small.apply()
     mine = small.journal.with_name("j-before-raise.snap")
@@ -61,6 +62,7 @@ def test_the_state_is_saved_in_a_new_file_before_the_raise(small):
     assert snapkit.verify(mine.with_stem("j-before-raise-2")).ok
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("skips_save", [False, True])
 def test_a_raise_reverts_no_write_no_deletion_and_no_other_restore(small, skips_save):
     small.apply(skip_safety_save=skips_save)

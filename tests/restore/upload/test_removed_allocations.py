@@ -25,6 +25,7 @@ def deadlines(recovery):
     return allocations.stop_deadlines(dead)
 
 
+@pytest.mark.runs("ci")
 def test_a_repair_waits_for_the_newer_task_and_for_those_before_it_in_the_queue(recovery):
     recovery.release("single", kill_timeout=30)
     recovery.add_newer("neighbour", kill_timeout=40)

@@ -15,8 +15,6 @@ from tests.restore.small_restores import OTHER
 from tests.support.failed_requests import UNKNOWN, fail_requests
 from tests.support.ports import closed_address
 
-pytestmark = pytest.mark.runs("always")
-
 SAVE = "GET /v1/operator/snapshot"
 UNSAVED = Finding("preflight.data-lost", "error", "job db", "It is not saved.", "")
 
@@ -27,6 +25,7 @@ def assert_not_carried_out_later(small):
     assert (small.resume().status, small.policies) == ("restored", {"backup"})
 
 
+@pytest.mark.runs("always")
 def test_a_rollback_needs_the_confirmation_and_saves_the_current_state_in_a_new_file(small):
     small.apply()
     small.write()
@@ -59,11 +58,13 @@ def test_a_restore_that_has_sent_nothing_is_not_undone(small):
     assert (small.roll_back().status, small.policies) == ("unchanged", {"other"})
 
 
+@pytest.mark.runs("always")
 def test_a_server_that_can_not_be_compared_may_have_the_backup(small):
     small.interrupt(is_applied=False)
     assert small.roll_back(servers=[closed_address()]).status == "rolled back"
 
 
+@pytest.mark.runs("always")
 def test_only_the_file_that_was_saved_is_sent(small):
     small.apply()
     small.safety.write_bytes(OTHER)
@@ -72,6 +73,7 @@ def test_only_the_file_that_was_saved_is_sent(small):
     assert small.policies == {"backup"}
 
 
+@pytest.mark.runs("always")
 def test_without_a_safety_snapshot_there_is_no_rollback(small):
     small.apply(skip_safety_save=True)
     with pytest.raises(RestoreError, match="nothing to roll back to"):
@@ -154,6 +156,7 @@ def test_a_clone_that_responds_late_is_not_even_saved(small, monkeypatch):
     assert ("rollback-save begun" in small.steps, small.policies) == (False, {"backup"})
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     ("failure", "error"),
     [(None, RestoreError), (response_error(*UNKNOWN, "", "GET", "the cluster"), ClusterError)],

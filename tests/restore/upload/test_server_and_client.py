@@ -82,7 +82,7 @@ def test_nobody_is_sent_to_a_directory_that_the_client_has_deleted(late):
     assert (finding.severity, "shows no data" in finding.message) == ("warning", True)
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("in_backup", "new", "purged", "restarted"),
     [

@@ -15,8 +15,6 @@ from tests.restore.small_restores import LIVE, OTHER, small_state
 from tests.support import samples
 from tests.support.failed_requests import fail_requests
 
-pytestmark = pytest.mark.runs("always")
-
 
 def errors_after(small, **options):
     with reopen(small.client, small.journal, {"timeout": 0, **options}) as run, session_of(run) as session:
@@ -67,11 +65,13 @@ def test_a_job_that_may_run_on_a_silent_client_is_known_to_the_repair(small, mon
     assert {("default", "web"): ("n9",)} in watch.call_args.args
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(("unsaved", "work"), [(0, {"n0": ["a"]}), (1, None), (None, None)])
 def test_what_the_clients_ran_is_known_only_if_no_write_followed_the_save(unsaved, work):
     assert state_check.work_before(mock.Mock(latest={"clients": {"n0": ["a"]}, "unsaved": unsaved}.get)) == work
 
 
+@pytest.mark.runs("always")
 def test_a_ready_node_and_a_needed_key_were_not_collected():
     backup = {"nodes": [{"ID": "n0", "Status": "ready"}], "root_keys": [{"KeyID": "k"}]}
     indexes = [{"Key": table, "Value": 10**9} for table in backup]
@@ -81,6 +81,7 @@ def test_a_ready_node_and_a_needed_key_were_not_collected():
         assert not Collected(live, restored).includes("root_keys", ("k",))
 
 
+@pytest.mark.runs("always")
 def test_only_a_client_of_the_old_servers_that_has_missed_the_probe_gets_another(recovery):
     recovery.release("web", node="n0")
     recovery.add_newer("other", node="n1")

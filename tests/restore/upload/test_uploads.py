@@ -55,6 +55,7 @@ def test_another_file_than_planned_is_not_sent(small):
     assert small.policies == {"live"}
 
 
+@pytest.mark.runs("ci")
 def test_a_plan_and_a_journal_are_refused_on_a_clone(small):
     with pytest.raises(PlanChangedError, match="another cluster"):
         small.apply(plan=small.planned_for(server_ids=["original"]))
@@ -64,6 +65,7 @@ def test_a_plan_and_a_journal_are_refused_on_a_clone(small):
         small.resume()
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("is_repeated", [False, True])
 def test_nothing_is_sent_to_servers_that_can_not_be_identified(small, monkeypatch, is_repeated):
     if is_repeated:
@@ -82,6 +84,7 @@ def test_nothing_is_sent_to_servers_that_can_not_be_identified(small, monkeypatc
     assert small.policies == {"live"}
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("options", [{}, {"skip_safety_save": True}], ids=["saved", "not saved"])
 def test_a_write_since_the_plan_stops_the_restore_and_leaves_no_file(small, options):
     small.write()
@@ -90,6 +93,7 @@ def test_a_write_since_the_plan_stops_the_restore_and_leaves_no_file(small, opti
     assert (small.policies, files(small)) == ({"live", "late"}, set())
 
 
+@pytest.mark.runs("ci")
 def test_a_write_during_an_interruption_stops_the_upload(small):
     killed_after_the_save(small)
     small.write()
@@ -116,6 +120,7 @@ def test_a_write_between_the_checks_and_a_separate_save_stops_the_upload(small, 
     assert (small.policies, files(small)) == ({"live", "late"}, set())
 
 
+@pytest.mark.runs("ci")
 def test_allow_changes_does_not_allow_another_cluster(small):
     killed_after_the_save(small)
     small.client.restore(small_state("foreign", 20, "0123abcd"))
@@ -147,6 +152,7 @@ def test_an_unsaved_disk_stops_the_first_upload_and_its_repetition(small):
     assert small.policies == {"live"}
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("known_by", ["servers", "address"])
 def test_no_restore_begins_while_a_replica_waits_for_its_saved_disk(small, monkeypatch, tmp_path, known_by):
     plan = small.plan if known_by == "servers" else small.planned_for(server_ids=[])
@@ -173,6 +179,7 @@ def test_no_restore_begins_while_a_replica_waits_for_its_saved_disk(small, monke
         require_no_held_jobs(small.client, tmp_path / "j.jsonl")
 
 
+@pytest.mark.runs("ci")
 def test_the_first_upload_and_its_repetition_hand_on_the_disks_of_an_earlier_restore(small, monkeypatch, tmp_path):
     disk = SavedDisk("default", "db.g[0]", "n0", "new")
     with Journal(tmp_path / "earlier.jsonl", new=True) as journal:
@@ -254,18 +261,21 @@ def test_a_dangling_link_is_no_unused_path(tmp_path):
     assert safety_save.unused_path(tmp_path / "a.snap") == tmp_path / "a-2.snap"
 
 
+@pytest.mark.runs("ci")
 def test_a_safety_snapshot_that_others_can_read_gets_a_warning(small, monkeypatch):
     monkeypatch.setattr("snapkit._internal.file_privacy._why_shared", lambda path: "is shared" * (path == small.safety))
     with pytest.warns(UserWarning, match="j-before.snap is shared"):
         small.apply()
 
 
+@pytest.mark.runs("ci")
 def test_the_safety_snapshot_gets_its_name_only_after_the_checks(small, monkeypatch):
     monkeypatch.setattr(confirm_plan, "plan_from", mock.Mock(side_effect=KeyboardInterrupt))
     small.interrupt(is_applied=False)
     assert files(small) == {"j.jsonl"}
 
 
+@pytest.mark.runs("ci")
 def test_a_resume_keeps_the_safety_snapshot_and_trusts_it_only_if_it_has_the_planned_state(small):
     killed_after_the_save(small)
     small.safety.write_bytes(OTHER)
@@ -277,6 +287,7 @@ def test_a_resume_keeps_the_safety_snapshot_and_trusts_it_only_if_it_has_the_pla
 # -- during the upload
 
 
+@pytest.mark.runs("ci")
 def test_a_write_during_the_upload_is_saved_and_comes_back_with_a_rollback(small):
     small.apply(client=late(small.client, first=small.write))
     assert (small.policies, saved_policies(small.safety)) == ({"backup"}, {"live", "late"})
@@ -295,6 +306,7 @@ def test_another_restore_during_the_upload_aborts_it_and_keeps_the_safety_snapsh
     assert (small.policies, saved_policies(small.safety)) == ({"other"}, {"live"})
 
 
+@pytest.mark.runs("ci")
 def test_a_write_that_can_not_be_saved_aborts_the_upload(small, monkeypatch):
     def write():
         small.write()
@@ -328,6 +340,7 @@ def test_a_rejected_backup_is_sent_again_only_by_a_new_restore_with_its_own_save
     assert small.policies == {"backup"}
 
 
+@pytest.mark.runs("ci")
 def test_an_applied_backup_is_not_sent_again(small):
     small.interrupt(is_applied=True)
     small.write()
@@ -362,11 +375,13 @@ def in_flight(small, monkeypatch):
     monkeypatch.setattr(session, "wait_for_snapshot", lambda *_: None)
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.usefixtures("in_flight")
 def test_an_upload_with_an_unclear_response_is_awaited(small):
     assert small.apply(client=failing(small, CUT, False), timeout=600).status == "restored"
 
 
+@pytest.mark.runs("ci")
 @pytest.mark.usefixtures("in_flight")
 @pytest.mark.parametrize(("rollback", "status"), [(False, "restored"), (True, "rolled back")])
 def test_the_upload_of_an_interrupted_process_is_awaited(small, rollback, status):

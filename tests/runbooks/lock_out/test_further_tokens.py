@@ -17,7 +17,6 @@ from tests.runbooks.lock_out.responder import (
 )
 
 
-@pytest.mark.runs("always")
 @pytest.mark.parametrize("policies", [(), ("nodes",)], ids=["management", "client"])
 def test_the_further_token_is_named_and_decides_on_the_lock_out(operator, monkeypatch, policies):
     answer_with(monkeypatch, obey)
