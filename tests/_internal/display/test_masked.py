@@ -298,3 +298,13 @@ def test_the_numbers_among_changed_fields_can_be_subtracted():
     versions = fields.query("Table == 'jobs' and Path == 'Version'")
     assert fields.After.dtype.name == "masked"
     assert (versions.After - versions.Before).min() >= 1
+
+
+@pytest.mark.parametrize("file", [LARGER, DATA / "every-table" / "every-table.snap"], ids=lambda file: file.stem)
+def test_each_nested_cell_equals_its_real_value_and_is_json(file):
+    with snapkit.open(file) as snap:
+        for table in snap.tables.index:
+            masked, real = (snap.table(table, snap.columns(table), reveal=reveal) for reveal in (False, True))
+            for name in (name for name in masked if masked[name].dtype.name == "masked"):
+                assert masked[name].dropna().tolist() == real[name].dropna().tolist(), (table, name)
+                json.dumps([cell for cell in masked[name] if isinstance(cell, dict)])
