@@ -91,7 +91,7 @@ class Names:
         elif scope == "node_pool":
             names = set(table("node_pools", []).index)
         elif scope == "host_volume":
-            nodes = self._snapshot.objects("nodes", {"HostVolumes": None})
+            nodes = self._snapshot._text_objects("nodes", {"HostVolumes": None})
             names = {name for node in nodes for name in field_of(node, "HostVolumes", dict)}
             names |= set(table("host_volumes", ["Name"])["Name"])
         return sorted(map(str, names))

@@ -354,7 +354,7 @@ def _decoded_pairs(record: Any, key: tuple[Any, ...], kinds: Sequence[IndexTimeP
 
 def _scaling_pairs(snapshot: Snapshot, kind: IndexTimePair) -> Iterator[Pair]:
     """Yield the pairs in the lists of events that a record has for each task group."""
-    for record in snapshot.objects("scaling_events", dict.fromkeys(("Namespace", "JobID", "ScalingEvents"))):
+    for record in snapshot._text_objects("scaling_events", dict.fromkeys(("Namespace", "JobID", "ScalingEvents"))):
         key = part_of_key(record.get("Namespace")), part_of_key(record.get("JobID"))
         try:
             events = [event for group in (record.get("ScalingEvents") or {}).values() for event in group or ()]

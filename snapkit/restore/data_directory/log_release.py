@@ -124,7 +124,7 @@ def newest_client(entries: Sequence[Entry], state: Snapshot | None) -> str:
     versions = re.findall(rb"\xadnomad\.version[\xa0-\xbf](\d+\.\d+\.\d+)", registrations)
     releases = {text(version) for version in versions}
     if state is not None:
-        for node in state.objects("nodes", {"Attributes": ["nomad.version"]}):
+        for node in state._text_objects("nodes", {"Attributes": ["nomad.version"]}):
             releases.add(str((node.get("Attributes") or {}).get("nomad.version", "")).partition("+")[0])
     known = [release for release in releases if re.fullmatch(r"\d+\.\d+\.\d+", release)]
     return max(known, key=parse, default="")

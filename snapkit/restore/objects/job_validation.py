@@ -22,7 +22,7 @@ _LIST_HEADING = re.compile(r"\d+ errors? occurred:\s*\* ")
 
 def validate_jobs(client: Client, snapshot: Snapshot, release: str) -> tuple[list[Finding], int]:
     """Return a finding for each job that the server rejects, and the number of jobs that it validated."""
-    parents = snapshot.objects("jobs", {"ParentID": None})
+    parents = snapshot._text_objects("jobs", {"ParentID": None})
     # A child has the settings of its parent, and nobody submits it.
     positions = [position for position, job in enumerate(parents) if not job.get("ParentID")]
     findings = []

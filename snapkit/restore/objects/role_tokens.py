@@ -39,7 +39,7 @@ def note_role_tokens(client: Client, snapshot: Snapshot, steps: Sequence[Step]) 
 
 def _tokens_without(client: Client, snapshot: Snapshot, role: Step) -> Iterator[tuple[str, str]]:
     """Yield the live tokens that have lost a role. A deleted token may have been revoked, so it is left out."""
-    for saved in snapshot.objects("acl_tokens", {"AccessorID": None, "Roles": None}):
+    for saved in snapshot._text_objects("acl_tokens", {"AccessorID": None, "Roles": None}):
         if not any(link and link.get("ID") == role.obj.key[0] for link in saved.get("Roles") or ()):
             continue
         accessor = str(saved["AccessorID"])
