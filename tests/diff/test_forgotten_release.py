@@ -22,8 +22,6 @@ from tests.conftest import ROOT
 from tests.support import damage
 from tests.support.series_2_1 import of_2_1
 
-pytestmark = pytest.mark.runs("always")
-
 RELEASE_OF_SERIES = (2, 1, 1)
 SCHEMA = "snapkit/_internal/schema/nomad_types.json"
 SERIES = [of_2_1(number) for number in range(1, 8)]
@@ -100,7 +98,6 @@ def certain_lines(text, forgotten):
     return [line for line in lines if forgotten.isdisjoint(re.findall(r"\w+", line))]
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.parametrize("command", COMMANDS)
 def test_each_answer_is_the_same_or_says_unknown(outcome, command):
     expected, actual, forgotten = outcome
@@ -129,7 +126,6 @@ def test_a_new_setting_is_recovered(folders):
     assert actual["BatchQueueConfig"]["DynamicPriority"]
 
 
-@pytest.mark.runs("ci")
 @pytest.mark.usefixtures("outcome")
 def test_a_redacted_copy_keeps_every_record(folders):
     expected, actual = ([byte for byte, _ in damage.records((each / "shared.snap").read_bytes())] for each in folders)

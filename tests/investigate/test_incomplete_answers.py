@@ -177,7 +177,6 @@ def test_the_report_on_the_sample_names_the_miner_in_its_headline():
     assert re.search(f"<h1[^>]*>{MINER}", run("report", WEEK).out)
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("name", FAULTS)
 def test_a_report_is_written_from_the_other_files_and_is_not_ok(name):
     add_fault(name)

@@ -108,7 +108,7 @@ def test_the_filter_of_a_masked_path_compares_its_real_values(opened: Any) -> No
     assert browser.shown.index.equals(nodes.index[nodes["Meta.rack"].str.contains("west", na=False)])
 
 
-@pytest.mark.runs("always")
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("filter", [f"secretid={SECRETS[2]}", f"SecretID~{SECRETS[2][:8]}", SECRETS[2]])
 def test_a_typed_secret_is_not_saved(snap: snapkit.Snapshot, filter: str) -> None:
     browser = snapkit.browse(snap, at="acl_tokens")

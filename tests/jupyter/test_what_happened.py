@@ -78,9 +78,7 @@ def choose(browser: ChangesBrowser, position: int) -> None:
 
 
 @pytest.mark.usefixtures("week")
-@pytest.mark.parametrize(
-    "strangers", [{}, pytest.param(STRANGERS, marks=pytest.mark.runs("always"))], ids=["intact", "with strangers"]
-)
+@pytest.mark.parametrize("strangers", [{}, STRANGERS], ids=["intact", "with strangers"])
 def test_every_way_gives_the_answer_of_the_library(strangers: dict[str, Any]) -> None:
     with snapkit.Backups("week") as backups:
         expected = [finding.named_title for finding in backups.triage().finding_list]

@@ -202,7 +202,6 @@ def test_a_served_log_and_an_audit_log_go_on():
     assert run("log", server, "--append", "audit.jsonl").status < 2
 
 
-@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize("command", QUERIES)
 def test_a_query_on_a_locked_store_raises_where_its_command_fails(command, monkeypatch):
     monkeypatch.setattr(catalog_module, "QUERY_TIMEOUT", 0)

@@ -161,6 +161,7 @@ def test_columns_have_the_requested_order(open_: Open) -> None:
     assert len(snap.table("scheduler_config", [])) == 1
 
 
+@pytest.mark.runs("ci")
 def test_an_unknown_column_is_an_error_with_a_suggestion(open_: Open) -> None:
     snap = open_(path_of(FRIDAY))
     error = no_such(lambda: snap.table("jobs", ["Priorty"]))

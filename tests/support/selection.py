@@ -7,7 +7,9 @@ Without a path, `-k` or `-m`, pytest runs the notebooks and the tests that alway
 import math
 from argparse import ArgumentTypeError
 from collections import Counter
+from contextlib import suppress
 from functools import cache
+from importlib import import_module
 from pathlib import Path
 
 import pytest
@@ -46,6 +48,17 @@ def _paths_that_always_run():
     """Return the modules that have such a test, and the directories above them."""
     modules = [path for path in TESTS.rglob("test_*.py") if b'runs("always"' in path.read_bytes()]
     return {each for path in modules for each in (path, *path.parents)}
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session):
+    """Let each worker compile a share of the modules first. In a new checkout, each would compile them all."""
+    config = session.config
+    if hasattr(config, "workerinput") and config.option.runs == {"always"}:
+        number, count = int(config.workerinput["workerid"].removeprefix("gw")), config.workerinput["workercount"]
+        for path in sorted(filter(Path.is_file, _paths_that_always_run()))[number::count]:
+            with suppress(Exception, pytest.skip.Exception):  # The collection reports it.
+                import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
 
 
 def when(item, case):

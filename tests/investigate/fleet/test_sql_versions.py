@@ -53,7 +53,6 @@ def test_sql_selects_the_nodes_that_a_condition_selects(catalog, sign):
         assert sorted(rows["ID"]) == sorted(node["ID"] for node in json.loads(shown)), (field, literal)
 
 
-@pytest.mark.runs("always")
 def test_numbers_other_text_and_null_compare_as_in_duckdb(catalog):
     rows = catalog.sql("SELECT 1.25 < '1.5', '1.25' < '1.5', 'latest' > '1.9.0', (NULL::VARCHAR < '1.9.0') IS NULL")
     assert list(rows.iloc[0]) == [True] * 4
