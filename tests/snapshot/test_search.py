@@ -202,7 +202,12 @@ PATTERNS = [
 def test_a_search_finds_the_same_as_a_comparison_with_every_value(wanted: Any, opened: Open) -> None:
     for archive in ("v2.0.5/wednesday", "v1.4.14/tuesday"):
         snap = opened(archive)
-        assert found(snap, wanted) == places(snap, matcher(wanted))
+        try:
+            hits = found(snap, wanted)
+        except IncompleteError:  # Nothing was found, and the keys of the variables are not in this snapshot.
+            assert archive == "v1.4.14/tuesday"
+            hits = []
+        assert hits == places(snap, matcher(wanted))
 
 
 LETTERS = [
