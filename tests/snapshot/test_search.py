@@ -15,7 +15,7 @@ from hypothesis import example, given, settings
 import snapkit
 from snapkit._internal.schema.codec import Leaf, decompress_payload, text, unpack, walk
 from snapkit._internal.schema.types import ANY, Type, record_type
-from snapkit.errors import NotInSnapshotError, RecordError, SnapshotError
+from snapkit.errors import IncompleteError, NotInSnapshotError, RecordError, SnapshotError
 from snapkit.snapshot import search as module
 from snapkit.snapshot import search_patterns as patterns
 from snapkit.snapshot import search_scan
