@@ -37,8 +37,8 @@ _COMPARES = re.compile(
 )
 #: The operations whose result has nothing of the values in their first operand.
 _IGNORES_FIRST = re.compile(
-    r"OPERATOR_IS_(NOT_)?NULL|json_(keys|exists|array_length)|map_keys|typeof|(list_|array_)?count|(list|array)_unique"
-    r"|approx_count_distinct"
+    r"OPERATOR_IS_(NOT_)?NULL|json_(keys|exists|type|array_length)|map_keys|typeof|(list_|array_)?count"
+    r"|(list|array)_unique|approx_count_distinct"
 )
 #: The aggregates and the other operations that pass on their first operand, or whole values in it.
 _COLLECTS = re.compile(r"list|array_agg|json_group_array|histogram|any_value|first|last|arg_?(min|max)|(min|max)_by")
@@ -52,6 +52,7 @@ _PASSES_TYPES = {
     **dict.fromkeys(("len", "length", "array_length", "ARRAY_SLICE"), r"\]$"),
     **dict.fromkeys(("ARRAY_EXTRACT", "list_extract", "array_extract"), r"[\])]$|JSON"),
 }
+_CHANGES_STAR = ("relation_name", "exclude_list", "qualified_exclude_list", "replace_list", "expr")
 _TAKES_LAMBDA = re.compile(r"(list_|array_)?(filter|transform|apply|reduce)")
 _TEXT_STRUCTURE = re.compile(r'\[\s*"(VARCHAR|JSON)"\s*\]', re.IGNORECASE)  # `from_json()` to a number gives NULL
 
@@ -213,19 +214,22 @@ class _Inserter:
             limits = [each for each in modifiers if "LIMIT" in each["type"]]
             query["modifiers"] = [{"type": "ORDER_MODIFIER", "orders": orders}, *limits]
         for order in list(orders):
-            keys, is_selected = _sorted_values(order["expression"], query["select_list"])
+            keys, is_selected = _sorted_values(order["expression"], query)
             for key in () if is_selected and is_final else filter(_may_have_mask, keys):
                 value = "any_value(key)" if _is_implicit_group(key, query) else "key"
                 check = expression(self._connection, f"probe({value}, {self._reading_probe(key)})", key=key)
                 orders.insert(0, {**order, "expression": check})
 
 
-def _sorted_values(key: Node, selected: list[Node]) -> tuple[list[Node], bool]:
+def _sorted_values(key: Node, query: Node) -> tuple[list[Node], bool]:
     """Return the expressions that a key of ORDER BY may stand for, and whether the query selects them."""
-    position = key.get("index") or constant_of(key)
+    selected, position = query["select_list"], key.get("index") or constant_of(key)
     has_star = any(each["class"] == "STAR" for each in selected)
     if isinstance(position, int) and not has_star:
         return selected[position - 1 : position], True
+    is_whole_table = query["from_table"]["type"] != "JOIN" and not any(map(selected[0].get, _CHANGES_STAR))
+    if isinstance(position, int) and len(selected) == 1 and is_whole_table:
+        return [{"class": "POSITIONAL_REFERENCE", "type": "POSITIONAL_REFERENCE", "index": position}], True
     if isinstance(position, int) or key["class"] == "STAR":
         return [{**each, "columns": True} if each["class"] == "STAR" else each for each in selected], True
     named = [(each["alias"], each) for each in selected]

@@ -116,6 +116,8 @@ def answer(catalog, query):
         "SELECT ID FROM services, unnest(Tags::JSON::VARCHAR[]) AS t(tag) WHERE tag = 'r1'",
         "SELECT ID FROM services WHERE len(list_filter(Tags::JSON::VARCHAR[], lambda t: t = 'r1')) > 0",
         "SELECT ID FROM services WHERE Address IN ('db.example.com', '10.0.0.7')",
+        f"FROM (SELECT Name, {RACK} FROM nodes) ORDER BY 1 DESC LIMIT 2",
+        "SELECT ID, json_type(TaskGroups), json_type(Meta->'owner') FROM jobs",
         # No mask is involved, and the probes change nothing.
         "SELECT Name.upper(), nodes.Datacenter.replace('dc', ''), Name[1], Name[:1] FROM nodes",
         "SELECT Datacenter, count(*) FROM nodes GROUP BY ALL ORDER BY Datacenter, min(Name) LIMIT 1",
@@ -154,6 +156,8 @@ def test_what_equal_masks_can_tell_is_answered(catalog, real, query):
         f"FROM (SELECT {RACK} AS rack FROM nodes) WHERE rack.contains('r')",
         f"FROM nodes WHERE {RACK} = Name OR {RACK} IN (SELECT Name FROM nodes)",
         f"SELECT ID FROM nodes ORDER BY {RACK}",
+        f"FROM (SELECT Name, {RACK} FROM nodes) ORDER BY 2 LIMIT 2",
+        f"SELECT * EXCLUDE (Name) FROM (SELECT Name, {RACK} FROM nodes) ORDER BY 1 LIMIT 2",
         f"SELECT Datacenter, {RACK} FROM nodes ORDER BY ALL LIMIT 1",
         f"SELECT TRY({RACK}::INT) FROM nodes",
         f"SELECT {RACK}::INT FROM nodes",
