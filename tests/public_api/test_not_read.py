@@ -26,6 +26,7 @@ from snapkit.analysis.log import server_log
 from snapkit.archive import reading
 from snapkit.archive.discovery import backups_in_subdirectories
 from snapkit.archive.model import Archive
+from snapkit.errors import IncompleteError
 from snapkit.snapshot.series_arguments import SeriesWarning
 from tests.cli import run
 from tests.conftest import DATA
@@ -159,9 +160,14 @@ def notes_of_command(template, form, log=None):
 
 
 def notes_of_function(function, form, **log):
+    """Call a function, and return what it says of unread files: in warnings, in its error, or in its report."""
     with warnings.catch_warnings(record=True, action="always", category=SeriesWarning) as caught:
-        function(form, **log)
-    return [str(warning.message) for warning in caught]
+        try:
+            result = function(form, **log)
+            said = repr(result).replace("Not examined: ", "Not read: ") if function is snapkit.handout else ""
+        except IncompleteError as error:
+            said = str(error)
+    return [str(warning.message) for warning in caught] + re.findall("Not read: .*", said)
 
 
 def unread(notes):
