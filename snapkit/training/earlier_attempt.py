@@ -10,6 +10,7 @@ from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
+from snapkit._internal.files import path_is_file
 from snapkit.errors import SnapshotError
 from snapkit.restore.journal import read
 from snapkit.snapshot import open_snapshot
@@ -20,7 +21,7 @@ def files_of_attempt(backups: Collection[Path], cluster_id: str, folder: Path, n
     journals = [
         path
         for path in {*folder.rglob("*"), *notebooks.iterdir()}
-        if path.suffix not in (".snap", ".ipynb") and path.is_file() and _cluster_of_journal(path) == cluster_id
+        if path.suffix not in (".snap", ".ipynb") and path_is_file(path) and _cluster_of_journal(path) == cluster_id
     ]
     saves = set(folder.rglob("*.snap"))
     for journal in journals:

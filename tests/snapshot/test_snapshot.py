@@ -410,8 +410,8 @@ def test_every_job_is_found_by_its_id(archive: str, open_: Open) -> None:
     snap = open_(path_of(archive))
     for namespace, job in snap.jobs.index:
         found = snap.search(job)
-        hits = found[(found.Table == "jobs") & (found.Path == "ID") & (found.Context == job)]
-        assert (namespace, job) in list(hits.Key)
+        ids = found[(found.Table == "jobs") & (found.Path == "ID")]
+        assert (namespace, job) in list(ids[ids.Context == job].Key)
 
 
 # -- representation

@@ -201,7 +201,7 @@ class _Inserter:
         The final result may be ordered by its own masked columns, unless that order also decides which rows it has.
         """
         modifiers = query.get("modifiers", [])
-        orders = next((each["orders"] for each in modifiers if each.get("orders")), [])
+        orders: list[Node] = next((each["orders"] for each in modifiers if each.get("orders")), [])
         cuts = any("LIMIT" in each["type"] or each.get("distinct_on_targets") for each in modifiers)
         is_final = query is self._outermost and not cuts
         if orders and ("select_list" not in query or orders[0]["expression"]["class"] == "STAR"):

@@ -14,7 +14,7 @@ import pandas as pd
 import pytest
 
 import snapkit
-from tests._internal.display.test_guarded import VALUES, contents, lines, snapshot
+from tests._internal.display.masked_samples import VALUES, contents, lines, snapshot
 from tests.conftest import DATA
 from tests.support import samples
 
