@@ -101,6 +101,10 @@ def every_action_happened(claims, truth, view, frame):
         if row.action.startswith("tried to"):
             had_no_effect = any(each.error or each.before == each.after for each in near)
             claims.check(f"{view}: it had no effect", had_no_effect, str(row), steps)
+        elif row.action == "requested an evaluation" and "of job" in row.text:  # The row has no object.
+            requests = [each for each in truth.operations if each.verb == "evaluate" and each.key[1] in row.text]
+            happened = any(each.index_before < row.index <= each.index_after for each in requests)
+            claims.check(f"{view}: it happened", happened, str(row), steps)
         elif row.action in BY_NOMAD:
             by_users = [each for each in near if is_mistaken_for(each, row)]
             by_users = [each for each in by_users if not is_forced_run_that_looks_scheduled(each, truth)]

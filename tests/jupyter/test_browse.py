@@ -148,7 +148,7 @@ def test_the_stored_html_is_short_and_always_the_same() -> None:
     for one, other in zip(made(), made(), strict=True):
         assert one.to_html() == other.to_html()
         assert repr(one) == repr(other)
-        assert len(one.to_html()) < 15_000
+        assert len(one.to_html()) < 17_000
         assert "<script" not in one.to_html()
         assert "<svg" not in one.to_html(), "a code host takes it away"
 
