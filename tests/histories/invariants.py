@@ -101,7 +101,7 @@ def every_action_happened(claims, truth, view, frame):
         if row.action.startswith("tried to"):
             had_no_effect = any(each.error or each.before == each.after for each in near)
             claims.check(f"{view}: it had no effect", had_no_effect, str(row), steps)
-        elif row.action == "requested an evaluation" and "of job" in row.text:  # The row has no object.
+        elif row.text.startswith("requested an evaluation of job"):  # The row has no object.
             requests = [each for each in truth.operations if each.verb == "evaluate" and each.key[1] in row.text]
             happened = any(each.index_before < row.index <= each.index_after for each in requests)
             claims.check(f"{view}: it happened", happened, str(row), steps)
