@@ -111,6 +111,7 @@ def test_a_query_still_sees_the_variables_of_its_caller(events):
     assert events.eval("Node == @wanted").any()
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize("name", ["worker-1", "db-1"])
 @pytest.mark.parametrize(
     "keep",

@@ -93,8 +93,9 @@ def run_on_masks(connection: Connection, tree: Any, mask: Mask) -> pa.Table:
 
 def _masked_error(subject: str) -> ConditionError:
     advice = (
-        "Compare a whole value with =, != or IN, or select a path that is not masked. `snapkit search FILES TEXT` "
-        r"searches the real values, and `regexp_replace(COLUMN, 'masked:\w+', '', 'g')` leaves the text that is shown."
+        "Compare a whole value with a literal, by =, != or IN, or select a path that is not masked. In ORDER BY, leave "
+        "it out, or select it and drop LIMIT. `snapkit search FILES TEXT` searches the real values, and "
+        r"`regexp_replace(COLUMN, 'masked:\w+', '', 'g')` leaves the text that is shown."
     )
     return ConditionError(f"{subject} is masked, wholly or in part, so the result of the query is unknown.", "", advice)
 

@@ -216,6 +216,7 @@ def sql_result(tmp_path_factory):
     return catalog.sql("SELECT Name, Meta->>'rack' AS rack, Meta FROM nodes")
 
 
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     "code",
     [

@@ -144,7 +144,7 @@ def test_what_equal_masks_can_tell_is_answered(catalog, real, query):
     assert answer(catalog, query) == expected
 
 
-@pytest.mark.runs("always", cases=3)
+@pytest.mark.runs("always")
 @pytest.mark.parametrize(
     "query",
     [
@@ -178,6 +178,7 @@ def test_a_refusal_names_the_field_and_a_way_on(catalog):
         catalog.sql(f"FROM nodes WHERE lower({RACK}) = 'r1'")
 
 
+@pytest.mark.runs("always")
 def test_a_query_in_a_text_is_refused(catalog):
     with pytest.raises(SnapshotError, match=r"query\(\) is not supported"):
         catalog.sql("FROM query('FROM jobs WHERE TaskGroups LIKE ''%stratum%''')")
@@ -187,6 +188,7 @@ def test_a_mask_can_be_searched_for(catalog):
     assert answer(catalog, f"SELECT ID FROM jobs WHERE TaskGroups LIKE '%{masker(KEY)(b'prod')}%'") == [("web",)]
 
 
+@pytest.mark.runs("always")
 def test_an_event_whose_masks_depend_on_its_job_is_not_missed(tmp_path):
     (tmp_path / "0.snap").write_bytes(interpolated.backup())
     catalog, events = Catalog(tmp_path / "0.snap", workers=1), "FROM task_events WHERE Message"

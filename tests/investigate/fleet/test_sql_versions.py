@@ -72,6 +72,7 @@ def upgrading(tmp_path_factory):
     return Catalog(path, workers=1)
 
 
+@pytest.mark.runs("always", cases=1)
 @pytest.mark.parametrize(
     ("query", "expected"),
     [
