@@ -137,6 +137,15 @@ def test_job_references_is_read_again_for_the_versions_that_allocations_run(monk
         assert connection.sql("FROM records.services ORDER BY record_id").fetchall() == services
 
 
+@written_by("0.20.0")
+def test_a_store_has_the_jobs_and_their_references(monkeypatch):
+    unpack("stored.tar.xz")
+    monkeypatch.chdir("stored")
+    query = "SELECT (SELECT count(*) FROM jobs) AS jobs, (SELECT count(*) FROM job_references) AS uses"
+    ran = run("fleet", "sql", "backups", query, "--store", "fleet", "--json")
+    assert json.loads(ran.out) == [{"jobs": 11, "uses": 6}]
+
+
 # -- `fleet check`
 
 
