@@ -2,7 +2,7 @@
 
     python -m bench.baseline                      # on 200 MB of state, which it creates first
     python -m bench.baseline --file my.snap       # on another snapshot
-    python -m bench.baseline --against 35c9e6f8   # also with the code of a commit
+    python -m bench.baseline --against b024f01e   # also with the code of a commit
 
 Each measurement is a new process. They take turns, and the median counts. The start is the time of the same process
 for a small sample, which is almost all imports. README.md has the goals.

@@ -1,7 +1,7 @@
 """Measures the first `fleet check --store` of many small backups, against `verify` of the same files.
 
     python -m bench.fleet_store                        # 100 backups
-    python -m bench.fleet_store --against 35c9e6f8     # also with the code of a commit
+    python -m bench.fleet_store --against b024f01e     # also with the code of a commit
 
 It exits with 1 if the goal of README.md is missed.
 """
