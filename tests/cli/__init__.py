@@ -48,11 +48,16 @@ class Ran(NamedTuple):
 
 
 def run(
-    *arguments: object, stdin: bytes = b"", columns: int = 200, stdout: int | None = None, is_terminal: bool = False
+    *arguments: object,
+    stdin: bytes = b"",
+    columns: int | None = 200,
+    stdout: int | None = None,
+    is_terminal: bool = False,
 ) -> Ran:
     """Run `snapkit` with these arguments in this process.
 
-    `stdout` is a file descriptor to print to. `is_terminal` applies to standard input.
+    `columns` is the width of the screen; with None, tables are those of a pipe. `stdout` is a file descriptor to print
+    to. `is_terminal` applies to standard input.
     """
     status: Any = 0
     with ExitStack() as stack:
@@ -66,6 +71,8 @@ def run(
         stack.enter_context(mock.patch.object(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin))))
         stack.enter_context(mock.patch.object(sys.stdin, "isatty", return_value=is_terminal))
         stack.enter_context(mock.patch.dict(os.environ, {"COLUMNS": str(columns)}))
+        if columns is None:
+            del os.environ["COLUMNS"]
         get_command = mock.patch(
             "typer.main.get_command", lambda app: _built(app, len(app.registered_commands + app.registered_groups))
         )
