@@ -6,14 +6,16 @@ import hashlib
 import io
 import json
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cache
-from typing import Any, TypeAlias
+from typing import Any, Literal, TypeAlias
 
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
 from snapkit._internal.schema.codec import Mask
+from snapkit._internal.schema.masking import MetadataShown
 from snapkit._internal.schema.task_events import with_masked_events
 from snapkit._internal.schema.types import BY_BYTE, TYPES, RecordType, fields
 from snapkit.errors import SnapshotError
@@ -22,11 +24,28 @@ from snapkit.snapshot.tables import SCALARS, TEXT, Rows
 
 #: 64-bit keyed hashes of records. Among ten million records, two get the same hash with a chance of 1 in 400,000.
 Ids: TypeAlias = npt.NDArray[np.uint64]
+#: What a store has in plaintext, although output masks it by default. Secrets include metadata.
+Shown: TypeAlias = Literal["", "metadata", "secrets"]
 
 OTHER = "Other"  # the column with the fields that the schema lacks, as JSON
 CHUNK = 2 << 20  # bytes of records that are decoded at once. Larger chunks use more memory, and are no faster
 #: All tables except two: the Index table changes with every write, and the time table is one record without a key.
 EXTRACTED = tuple(kind.table for kind in TYPES if kind.table not in ("indexes", "time_table"))
+
+
+@dataclass(frozen=True, slots=True)
+class Masking:
+    """How the records of a store are masked. Unlike a mask, it can be sent to a worker process."""
+
+    key: bytes = field(repr=False)  # of the fingerprints, and of the IDs of records
+    shown: Shown = ""
+
+    def mask(self) -> Mask:
+        """Return the function that masks a value, or None if nothing is masked."""
+        mask = masker(self.key)
+        if mask is None or self.shown == "secrets":
+            return None
+        return MetadataShown(mask) if self.shown == "metadata" else mask
 
 
 class Extractor:
@@ -35,9 +54,9 @@ class Extractor:
     `known` has the sorted IDs of the records in the store, by table.
     """
 
-    def __init__(self, key: bytes, tables: Iterable[str], known: Mapping[str, Ids]) -> None:
-        self._key = hashlib.sha256(key).digest()
-        self._mask = masker(key)
+    def __init__(self, masking: Masking, tables: Iterable[str], known: Mapping[str, Ids]) -> None:
+        self._key = hashlib.sha256(masking.key).digest()
+        self._mask = masking.mask()
         self._known = known
         self._ids: dict[str, list[Ids]] = {table: [] for table in tables}  # of all records
         self._pending: dict[RecordType, list[tuple[int, bytes]]] = {}  # new records with their IDs

@@ -18,9 +18,8 @@ from snapkit.analysis.sizes.parts import job_field
 from snapkit.errors import SnapshotError
 from snapkit.snapshot.arrow_frames import from_frame
 from snapkit.snapshot.flat_tables import FLAT_TABLES, FlatReader, FlatTable
-from snapkit.snapshot.fleet_store_tables import Ids, is_in
+from snapkit.snapshot.fleet_store_tables import Ids, Masking, is_in
 from snapkit.snapshot.nested_columns import Own, Selection
-from snapkit.snapshot.secrets import masker
 
 #: The tables whose records belong to a job, and the field with its ID.
 JOB_TABLES = {kind.table: name for kind in TYPES if (name := job_field(kind))}
@@ -45,11 +44,11 @@ COMPUTED = {**FLAT_TABLES, JOB_SIZES: FlatTable("a job", _SIZES, _job_sizes)}
 class FlatExtractor:
     """Receives the records of one or more snapshots, and returns the rows that the store does not have."""
 
-    def __init__(self, key: bytes, tables: Iterable[str], known: Mapping[str, Ids]) -> None:
-        self._key = key
+    def __init__(self, masking: Masking, tables: Iterable[str], known: Mapping[str, Ids]) -> None:
+        self._key = masking.key
         self._known = known
         self._tables = {name: COMPUTED[name] for name in tables if name in COMPUTED}
-        self._reader = FlatReader(self._tables.values(), masker(key))
+        self._reader = FlatReader(self._tables.values(), masking.mask())
         self._sources: set[str] = set()  # the stored tables that have records
         self._error: SnapshotError | None = None
 
@@ -86,7 +85,7 @@ class FlatExtractor:
 class DeferredRecords:
     """The unmasked records of a small snapshot, whose flat tables are computed later, together with those of others."""
 
-    key: bytes = field(repr=False)
+    masking: Masking
     tables: frozenset[str]  # the tables to compute
     size: int = 0  # the bytes of all records
     _records: list[tuple[int, list[bytes]]] = field(default_factory=list, repr=False)  # with their type byte

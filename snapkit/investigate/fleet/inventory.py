@@ -21,6 +21,7 @@ from snapkit.investigate.fleet.schema import StoreMetadata
 from snapkit.investigate.fleet.store import Store, StoreError
 from snapkit.investigate.fleet.store_batch import Batch
 from snapkit.investigate.fleet.store_writer import Writer
+from snapkit.snapshot.fleet_store_tables import Shown
 
 MAX_FAILURES = 3  # consecutive storage errors that abort a run
 
@@ -53,6 +54,7 @@ class Inventory:
         self.flat_errors: dict[str, str] = {}  #: By path: why the flat tables of a file can't be computed
         self._verified: dict[str, Backup] = {}  # verdicts that the store may lack, by path
         self._safety_snapshots: frozenset[str] = frozenset()  # their paths
+        self._shown: Shown = ""  # what the store has unmasked
         self._extra_tables = extra_tables
         self._sources = sources
         self._names = names
@@ -77,6 +79,7 @@ class Inventory:
             SourceError: The files can't be listed, or neither the sources nor the store has any.
         """
         self.known = store.load()
+        self._shown = store.masking.shown
         self.found = find_backups(self._sources, access, is_known=self._is_known_backup)
         self.by_path = {file.path: file for file in self.found.backups}
         self._safety_snapshots = self.found.safety_snapshots()
@@ -235,9 +238,9 @@ class Inventory:
             stored = self.known.extracted.get(verified.sha256, ()) if verified else ()
             missing = tuple(table for table in wanted if table not in stored)
             ids = batch.known_ids(cluster_id, missing) if batch is not None else {}
-            if self._workers != 1:  # other processes can't call `report()`, and must not send unmasked records
-                return Task(file, self._target, missing, ids, None, verified)
-            return Task(file, self._target, missing, ids, report, verified, may_defer=True)
+            if self._workers != 1:  # other processes can't call `report()`, and must not send deferred records
+                return Task(file, self._target, missing, ids, None, verified, shown=self._shown)
+            return Task(file, self._target, missing, ids, report, verified, may_defer=True, shown=self._shown)
 
         failures = 0  # consecutive storage errors
         readings = run(read_backup, map(task, files), failed=unread, workers=self._workers)

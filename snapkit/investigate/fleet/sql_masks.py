@@ -57,7 +57,7 @@ def run_on_masks(connection: Connection, tree: Any, mask: Mask) -> pa.Table:
     """
     import duckdb
 
-    probes = insert_probes(connection, tree)
+    probes = insert_probes(connection, tree) if mask is not None else []
     seen: dict[int, set[_Report]] = defaultdict(set)
     read: list[Probe] = []
 

@@ -35,7 +35,7 @@ from snapkit.investigate.fleet.schema import (
     require_compatible,
 )
 from snapkit.investigate.fleet.store_writer import Writer
-from snapkit.snapshot.secrets import masker
+from snapkit.snapshot.fleet_store_tables import Masking
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
@@ -52,7 +52,7 @@ class StoreError(SourceError):
 
 
 @contextmanager
-def _reraise_interrupts() -> Iterator[None]:
+def reraise_interrupts() -> Iterator[None]:
     """Turn DuckDB's error after Ctrl-C or another signal back into KeyboardInterrupt."""
     try:
         yield
@@ -76,7 +76,8 @@ class Store:
                 f"The directory can't be created ({error.strerror})", str(directory)
             ).with_directory() from error
         self.key = key if key is not None else _load_key(directory / KEY)
-        self.mask = masker(self.key)
+        self.masking = Masking(self.key)
+        self.mask = self.masking.mask()
         # The store saves this key check value, so that it can reject a different key.
         self._key_check = hmac.new(self.key, STORE_KEY_CHECK, hashlib.sha256).hexdigest()
 
@@ -92,7 +93,7 @@ class Store:
         with ExitStack() as cleanup:
             path = self.path
             if not self._try_upgrade():  # As it is, the store would show secrets, and give wrong answers.
-                with _reraise_interrupts(), self._write_errors():
+                with reraise_interrupts(), self._write_errors():
                     path = self._write_masked_copy(cleanup.enter_context(temporary_folder()))
             yield cleanup.enter_context(self._connect_any_format(path))
 
@@ -102,7 +103,7 @@ class Store:
         with requires("A fleet command", "duckdb"):
             from duckdb import IOException
         path = path or self.path
-        with self._read_errors(), _reraise_interrupts(), connect() as connection, ExitStack() as cleanup:
+        with self._read_errors(), reraise_interrupts(), connect() as connection, ExitStack() as cleanup:
             if not path_exists(path):
                 create(connection, self._key_check)
                 yield connection
@@ -199,7 +200,7 @@ class Store:
     @contextmanager
     def _write_access(self, timeout: float) -> Iterator[Path]:
         """Hold the lock, and yield a work directory."""
-        with _reraise_interrupts(), self._write_errors(), self._hold_lock(timeout), self._work_directory() as directory:
+        with reraise_interrupts(), self._write_errors(), self._hold_lock(timeout), self._work_directory() as directory:
             yield directory
 
     @contextmanager

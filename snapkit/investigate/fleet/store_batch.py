@@ -76,7 +76,7 @@ class Batch:
         first, *others = readings
         deferred = [reading.deferred for reading in readings if reading.deferred is not None]
         known = self._writer.known_ids(first.backup.cluster_id, deferred[0].tables)
-        extractor = FlatExtractor(deferred[0].key, deferred[0].tables, known)
+        extractor = FlatExtractor(deferred[0].masking, deferred[0].tables, known)
         for number, each in enumerate(deferred):
             each.pass_to(extractor, number)
         try:
