@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import io
-import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -15,6 +14,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from snapkit._internal.schema.codec import Mask
+from snapkit._internal.schema.json_text import sorted_json
 from snapkit._internal.schema.masking import MetadataShown
 from snapkit._internal.schema.task_events import with_masked_events
 from snapkit._internal.schema.types import BY_BYTE, TYPES, RecordType, fields
@@ -141,6 +141,6 @@ def _decode_records(kind: RecordType, records: Sequence[tuple[int, bytes]], mask
     rest: list[str | None] = [None] * rows.count
     for index in range(rows.count):
         if other := {name: values[index] for name, values in others.items() if values[index] is not None}:
-            rest[index] = json.dumps(other, ensure_ascii=False)
+            rest[index] = sorted_json(other)
     columns[OTHER] = pa.array(rest, TEXT)
     return pa.table(columns, schema=record_schema(kind))

@@ -3,6 +3,9 @@
 Most of a state repeats: each allocation has a copy of its job, and most fields have their default values. Go writes
 map entries in random order, so two copies of a job rarely have the same bytes, but nearly all of their parts do.
 
+All keys are sorted, so that equal values have equal texts in SQL. This includes the fields of structs, whose order
+differs between builds of Nomad. A list keeps its order, which is a part of its value.
+
 This module only splits and joins. `JsonPlan` decides the names, the values and the masks.
 """
 
@@ -12,6 +15,7 @@ import json
 import weakref
 from collections.abc import Iterable
 from itertools import repeat
+from operator import itemgetter
 from typing import TypeAlias
 
 from snapkit._internal.schema.codec import (
@@ -31,12 +35,16 @@ ENTRY_BYTES = 250  # the approximate overhead of one cache entry
 
 #: A member of a container: its key (None in a list) and its packed value.
 _Member: TypeAlias = tuple[str | None, bytes]
+#: A member as JSON: the name by which it is sorted, and its text. None for a field that Nomad's API omits.
+_Encoded: TypeAlias = tuple[str, str] | None
 
-_dumps = json.JSONEncoder(ensure_ascii=False, check_circular=False).encode
+#: Returns the JSON of a value, with sorted keys. The fleet's store has this text, so it belongs to `formats.STORE`.
+sorted_json = json.JSONEncoder(ensure_ascii=False, check_circular=False, sort_keys=True).encode
+_text_of = itemgetter(1)
 
 
 class JsonEncoder:
-    """Computes `json.dumps(plan.convert(unpack(packed), mask))`. Use one encoder for all records of a table."""
+    """Computes `sorted_json(plan.convert(unpack(packed), mask))`. Use one encoder for all records of a table."""
 
     def __init__(self, mask: Mask) -> None:
         self.mask = mask
@@ -47,29 +55,32 @@ class JsonEncoder:
         """Return the JSON of a packed value, which may have `depth` levels."""
         members = _split(plan, packed) if depth > 1 else None
         if members is None:
-            return _dumps(plan.convert(unpack(packed), self.mask, depth))
+            return sorted_json(plan.convert(unpack(packed), self.mask, depth))
         cache = self._caches.get((plan, depth))
         if cache is None:
             cache = self._caches[plan, depth] = _Cache(self, plan, depth - 1)
-        joined = ", ".join(filter(None, map(cache.__getitem__, members)))
-        return f"[{joined}]" if plan.type.kind == "list" else f"{{{joined}}}"
+        encoded = filter(None, map(cache.__getitem__, members))
+        if plan.type.kind == "list":
+            return f"[{', '.join(map(_text_of, encoded))}]"
+        return f"{{{', '.join(map(_text_of, sorted(encoded)))}}}"
 
-    def encode_member(self, container: JsonPlan, depth: int, key: str | None, packed: bytes) -> str:
-        """Return the JSON of a list item, or `"name": value`. Empty for a field that Nomad's API omits."""
+    def encode_member(self, container: JsonPlan, depth: int, key: str | None, packed: bytes) -> _Encoded:
+        """Encode a list item, or `"name": value`."""
+        name: str | None = ""
         if key is None:
             encoded = self.encode(container.list_item, packed, depth)
         else:
             name, plan = container.entry(key.encode())
-            encoded = "" if name is None else f"{_dumps(name)}: {self.encode(plan, packed, depth)}"
+            encoded = "" if name is None else f"{sorted_json(name)}: {self.encode(plan, packed, depth)}"
         self._size += ENTRY_BYTES + len(key or "") + len(packed) + len(encoded)
         if self._size > MAX_CACHE_BYTES:
             self._size = 0
             for cache in self._caches.values():
                 cache.clear()
-        return encoded
+        return None if name is None else (name, encoded)
 
 
-class _Cache(dict[_Member, str]):
+class _Cache(dict[_Member, _Encoded]):
     """The JSON of the members of one type of container. A hit runs no Python code."""
 
     def __init__(self, encoder: JsonEncoder, container: JsonPlan, depth: int) -> None:
@@ -77,8 +88,8 @@ class _Cache(dict[_Member, str]):
         self._container = container
         self._depth = depth
 
-    def __missing__(self, member: _Member) -> str:
-        encoded: str = self._encoder.encode_member(self._container, self._depth, *member)
+    def __missing__(self, member: _Member) -> _Encoded:
+        encoded: _Encoded = self._encoder.encode_member(self._container, self._depth, *member)
         self[member] = encoded
         return encoded
 

@@ -1,6 +1,7 @@
 """Migrates the stores of earlier releases, so that their backups need not be read again.
 
-A DuckDB file of an earlier format is copied with the current masks. The first release had Parquet files:
+A DuckDB file of an earlier format is copied with the current masks, and with the keys of its JSON in order.
+The first release had Parquet files:
 
 | file | rows |
 | --- | --- |
@@ -34,14 +35,15 @@ import pyarrow.parquet as pq
 
 from snapkit._internal.files import path_exists
 from snapkit._internal.schema.credentials import Mask
-from snapkit._internal.schema.types import BY_TABLE
+from snapkit._internal.schema.json_text import sorted_json
+from snapkit._internal.schema.types import BY_TABLE, fields
 from snapkit.findings import Finding
 from snapkit.investigate.fleet.backup_metadata import Backup, TableSize
 from snapkit.investigate.fleet.backup_reader import Reading
 from snapkit.investigate.fleet.flat_rows import COMPUTED, row_schema
 from snapkit.investigate.fleet.old_masks import Remasker
 from snapkit.investigate.fleet.schema import create_computed, format_of, load, run_with
-from snapkit.snapshot.fleet_store_tables import Ids, record_schema
+from snapkit.snapshot.fleet_store_tables import OTHER, Ids, record_schema
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection as Connection
@@ -83,20 +85,13 @@ def copy_masked(old: Connection, writer: Writer, mask: Mask) -> None:
     for table in tables:
         columns = (record_schema(BY_TABLE[table]) if table in BY_TABLE else row_schema(table)).names
         outdated: set[int] = set()
-        for batch in _batches_of(old, table):
+        for batch in old.sql(f'FROM records."{table}"').to_arrow_reader(BATCH):
             rows = pa.Table.from_batches([batch]).select([name for name in columns if name in batch.schema.names])
             outdated |= _add_masked(writer, table, rows, remasker)
         if outdated:
             writer.forget_records(table, outdated)
     if format_of(old) < _FIRST_WITH_VERSIONS_IN_USE:
         writer.read_again("job_references", {backup.sha256 for backup in known.backups.values() if not backup.gone})
-
-
-def _batches_of(connection: Connection, table: str) -> pa.RecordBatchReader:
-    rows = connection.sql(f'FROM records."{table}"')
-    if hasattr(rows, "to_arrow_reader"):
-        return rows.to_arrow_reader(BATCH)
-    return rows.fetch_arrow_reader(BATCH)  # its name in DuckDB 1.3, which is deprecated in newer releases
 
 
 def remove(directory: Path) -> None:
@@ -173,10 +168,23 @@ def _add_snapshots(directory: Path, backups: list[Backup], writer: Writer, remas
 
 
 def _add_masked(writer: Writer, table: str, records: pa.Table, remasker: Remasker) -> set[int]:
-    """Add records with the current masks. Return the IDs of those that have to be read again."""
+    """Add records in the current format. Return the IDs of those that have to be read again."""
     records, outdated = remasker.rows(table, records)
-    writer.add_records(table, records)
+    writer.add_records(table, _with_sorted_keys(table, records))
     return outdated
+
+
+def _with_sorted_keys(table: str, records: pa.Table) -> pa.Table:
+    """Return records whose JSON is that of today's records with the same values. Flat tables have no JSON."""
+    if table not in BY_TABLE:
+        return records
+    nested = {OTHER, *(name for name, field in fields(BY_TABLE[table].struct).items() if field.type.nested)}
+    for position, name in enumerate(records.column_names):
+        if name in nested:
+            cells = records[name].combine_chunks().dictionary_encode()
+            texts = [sorted_json(json.loads(text)) for text in cells.dictionary.to_pylist()]
+            records = records.set_column(position, name, pa.array(texts, records[name].type).take(cells.indices))
+    return records
 
 
 def _with_new_ids(table: str, rows: pa.Table) -> tuple[pa.Table, dict[int, int]]:

@@ -33,7 +33,7 @@ VALUES = st.recursive(SCALARS, lambda inner: st.lists(inner, max_size=3) | st.di
 
 
 def without_cache(packed, type_, mask):
-    return json.dumps(to_json(unpack(packed), type_, mask), ensure_ascii=False)
+    return json.dumps(to_json(unpack(packed), type_, mask), ensure_ascii=False, sort_keys=True)
 
 
 @pytest.mark.parametrize("mask", [None, MASK, MetadataShown(MASK)], ids=["revealed", "masked", "metadata"])
@@ -68,7 +68,7 @@ def test_copies_of_a_job_with_maps_in_another_order_convert_no_value_again(monke
         job["TaskGroups"][0]["Tasks"][0]["Env"] = dict(random.Random(seed).sample(variables, 20))
         copies.append(pack(job))
     expected = [without_cache(packed, JOB, MASK) for packed in copies]
-    assert len(set(expected)) == 5
+    assert (len(set(copies)), len(set(expected))) == (5, 1)
 
     encoder = JsonEncoder(MASK)
     encoder.encode(json_plan(JOB), copies[0])
