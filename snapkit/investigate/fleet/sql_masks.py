@@ -4,6 +4,9 @@ Equal values have equal masks. So one rule decides, from the values that the que
 on, counted and compared for equality, and nothing else.** An equality is refused too if it meets one value both as
 plain text and as a mask, unless that text is only a literal. Then the literal gets the mask, and the query runs again.
 
+The one exception is the `Message` of a task event in which only some words are masked. As in a DataFrame, it counts as
+the text that is shown, and a note says so. Otherwise one failed download would stop each search of all messages.
+
 The probes of `sql_probes` report these values. At first they report only masks, so a query that meets none runs once.
 """
 
@@ -18,11 +21,14 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pyarrow as pa
 
+from snapkit._internal.remedies import remedy
 from snapkit._internal.schema.credentials import MASKED, Mask
 from snapkit._internal.schema.masking import shown_text
 from snapkit._internal.schema.types import Type
+from snapkit._internal.source_notes import warn
 from snapkit.investigate.fleet.sql_probes import Probe, insert_probes
 from snapkit.investigate.fleet.sql_syntax import literal_text, set_literal_text, to_sql
+from snapkit.snapshot.condition_notes import ConditionWarning
 from snapkit.snapshot.condition_operators import ConditionError
 
 if TYPE_CHECKING:
@@ -41,6 +47,7 @@ CREATE OR REPLACE TEMP MACRO probe(_value, _number, _column := '') AS CASE
 CREATE OR REPLACE TEMP MACRO probed(_value, _number, _column := '') AS
     list_filter([_value], lambda _item: probe(_item, _number, _column := _column))[1]
 """
+_MESSAGES = "SELECT DISTINCT Message, to_json(Message)::TEXT FROM records.task_events WHERE Message LIKE '%masked:%'"
 #: The ways in which `shown_text()` masks a text: its type, and whether its field is sensitive.
 _WAYS = [
     (Type("string", content=content), is_secret)
@@ -49,8 +56,8 @@ _WAYS = [
 ]
 
 
-def run_on_masks(connection: Connection, tree: Any, mask: Mask) -> pa.Table:
-    """Run the SELECT of a syntax tree.
+def run_on_masks(connection: Connection, tree: Any, mask: Mask, *, has_messages: bool) -> pa.Table:
+    """Run the SELECT of a syntax tree. `has_messages`: it may read the table `task_events`.
 
     Raises:
         ConditionError: The result depends on a real value that its mask does not tell.
@@ -60,15 +67,21 @@ def run_on_masks(connection: Connection, tree: Any, mask: Mask) -> pa.Table:
     probes = insert_probes(connection, tree) if mask is not None else []
     seen: dict[int, set[_Report]] = defaultdict(set)
     read: list[Probe] = []
+    messages = connection.execute(_MESSAGES).fetchall() if has_messages else []
+    partly_masked = {reported for message, reported in messages if not MASKED.fullmatch(message)}
+    read_as_shown: set[str] = set()
 
     def report(numbers: pa.Array, columns: pa.Array, types: pa.Array, values: pa.Array) -> pa.Array:
         number, column, type_ = numbers[0].as_py(), columns[0].as_py(), types[0].as_py()
         texts = [text for text in values.unique().to_pylist() if text]
         if probes[number].compares:
             seen[number].update((column, type_, text) for text in texts)
-        elif not re.search(probes[number].passed_types, type_) and any(map(MASKED.search, texts)):
-            read.append(probes[number])
-            raise _masked_error(probes[number].subject)  # DuckDB stops, with an error of its own
+        elif not re.search(probes[number].passed_types, type_):
+            masked = set(filter(MASKED.search, texts))
+            if not masked <= partly_masked:
+                read.append(probes[number])
+                raise _masked_error(probes[number].subject)  # DuckDB stops, with an error of its own
+            read_as_shown.update(masked)
         return pa.repeat(True, len(values))
 
     create_function: Any = connection.create_function
@@ -88,14 +101,16 @@ def run_on_masks(connection: Connection, tree: Any, mask: Mask) -> pa.Table:
             raise _masked_error(read[0].subject)
         changes = [_mask_literals(probes[number], reports, mask) for number, reports in seen.items()]
         if len(seen) == len(complete) and not any(changes):
-            return rows
+            break
+    if read_as_shown:
+        warn(f"The query did not read the masked words in messages. {remedy('query_real_values')}", ConditionWarning)
+    return rows
 
 
 def _masked_error(subject: str) -> ConditionError:
     advice = (
-        "Compare a whole value with a literal, by =, != or IN, or select a path that is not masked. In ORDER BY, leave "
-        "it out, or select it and drop LIMIT. `snapkit search FILES TEXT` searches the real values, and "
-        r"`regexp_replace(COLUMN, 'masked:\w+', '', 'g')` leaves the text that is shown."
+        f"{remedy('query_real_values')} On masks, you can compare a whole value with a literal, by =, != or IN. "
+        "To order by a mask, select it and drop LIMIT. `snapkit search FILES TEXT` searches the real values."
     )
     return ConditionError(f"{subject} is masked, wholly or in part, so the result of the query is unknown.", "", advice)
 

@@ -113,9 +113,8 @@ class _Inserter:
         if call.get("schema", "") not in ("", "main"):
             plain = expression(self._connection, "f(x)")
             operands(plain)[0]["column_names"] = [name for name in (call["catalog"], call["schema"]) if name]
-            key = "arguments" if "arguments" in plain else "children"
             call.pop("qualified_name", None)
-            call.update({"catalog": "", "schema": "", key: plain[key] + call.get(key, [])})
+            call.update({"catalog": "", "schema": "", "arguments": plain["arguments"] + call.get("arguments", [])})
 
     def _probe_operands(self, node: Node) -> None:
         operation, read = operation_of(node), operands(node)
@@ -254,7 +253,7 @@ def _is_implicit_group(key: Node, query: Node) -> bool:
 def _compares(node: Node) -> bool:
     parts = operands(node)
     if operation_of(node) == "contains" and parts:  # Also `x IN list`. In a text, it searches for a part.
-        type_ = str(parts[0].get("cast_type") or parts[0].get("type_expr")).upper()
+        type_ = str(parts[0].get("type_expr")).upper()
         return parts[0].get("function_name") == "list_value" or "'LIST'" in type_
     return bool(_COMPARES.fullmatch(operation_of(node))) and all(part["class"] != "COLLATE" for part in parts)
 

@@ -86,17 +86,12 @@ def literal_text(node: Node) -> str:
 
 
 def constant_of(node: Node) -> Any:
-    """Return the value of a string or an integer. DuckDB 2 and DuckDB 1 store them differently."""
+    """Return the value of a string or an integer."""
     if node.get("class") != "CONSTANT":
         return None
-    if "literal" not in node:
-        return node["value"].get("value")
     kind, text = node["literal"]["kind"], node["literal"].get("text")
     return text if kind == "STRING" else int(text) if kind == "INTEGER" and text.isdigit() else None
 
 
 def set_literal_text(literal: Node, text: str) -> None:
-    if "literal" in literal:
-        literal["literal"]["text"] = text
-    else:
-        literal["value"]["value"] = text
+    literal["literal"]["text"] = text
