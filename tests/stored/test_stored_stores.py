@@ -9,6 +9,8 @@ import duckdb
 import pytest
 
 import snapkit
+from snapkit._internal.formats import STORE
+from snapkit.investigate.fleet import store_migration
 from snapkit.investigate.fleet.nightly_check import check_backups
 from snapkit.investigate.fleet.nightly_check_output import REPORTED
 from snapkit.investigate.fleet.store import Store
@@ -144,6 +146,64 @@ def test_a_store_has_the_jobs_and_their_references(monkeypatch):
     query = "SELECT (SELECT count(*) FROM jobs) AS jobs, (SELECT count(*) FROM job_references) AS uses"
     ran = run("fleet", "sql", "backups", query, "--store", "fleet", "--json")
     assert json.loads(ran.out) == [{"jobs": 11, "uses": 6}]
+
+
+def stored_rows(store):
+    """Return the rows of each table of records, by their IDs, and the spans."""
+    with duckdb.connect(f"{store}/fleet.duckdb", read_only=True) as connection:
+        tables = connection.sql("SELECT table_name FROM duckdb_tables() WHERE schema_name = 'records'").fetchall()
+        rows = {
+            (table, row["record_id"]): row
+            for (table,) in tables
+            for row in connection.sql(f'FROM records."{table}"').to_arrow_table().to_pylist()
+        }
+        return rows, set(connection.sql("FROM internal.spans").fetchall())
+
+
+def parsed(cell):
+    return json.loads(cell) if isinstance(cell, str) and cell.startswith(("{", "[{")) else cell
+
+
+@pytest.mark.runs("always")
+@written_by("0.20.0")
+def test_the_conversion_sorts_the_keys_of_all_rows_and_loses_none(monkeypatch):
+    unpack("stored.tar.xz")
+    monkeypatch.chdir("stored")
+    snapkit.Catalog("backups", store="new", key=Path("fleet/key").read_bytes()).refresh()
+    (new, _), (old, old_spans) = stored_rows("new"), stored_rows("fleet")
+    shutil.rmtree("backups")
+    Store(Path("fleet")).load()
+    converted, spans = stored_rows("fleet")
+
+    assert (converted.keys(), spans) == (old.keys(), old_spans)
+    assert {key: converted[key] for key in new} == new != {key: old[key] for key in new}
+    assert {"jobs", "nodes"} <= {table for table, _ in old.keys() - new.keys()}  # of the deleted backup
+    for key, row in converted.items():
+        for name, cell in row.items():
+            assert parsed(cell) == parsed(old[key][name])
+            assert parsed(cell) is cell or cell == json.dumps(parsed(cell), ensure_ascii=False, sort_keys=True)
+
+
+@written_by("0.20.0")
+def test_an_interrupted_conversion_changes_nothing(monkeypatch):
+    unpack("stored.tar.xz")
+    monkeypatch.chdir("stored")
+    before, sort = Path("fleet/fleet.duckdb").read_bytes(), store_migration._with_sorted_keys
+
+    def interrupt(table, records):
+        if table == "allocs":
+            raise KeyboardInterrupt
+        return sort(table, records)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(store_migration, "_with_sorted_keys", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            Store(Path("fleet")).load()
+    assert Path("fleet/fleet.duckdb").read_bytes() == before
+    found = snapkit.Catalog("backups", store="fleet").sql("SELECT File, Config FROM tasks")
+    assert found["Config"].count() == sum(len(snapkit.open(file).tasks) for file in Path("backups").rglob("*.snap"))
+    with duckdb.connect("fleet/fleet.duckdb", read_only=True) as connection:
+        assert connection.sql("SELECT version FROM internal.snapkit").fetchall() == [(STORE.number,)]
 
 
 # -- `fleet check`

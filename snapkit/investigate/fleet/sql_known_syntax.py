@@ -47,7 +47,7 @@ _KINDS = """
 
 
 def require_known_syntax(tree: Any) -> None:
-    """Raise a SnapshotError if a syntax tree has an unknown key, or an unknown kind of node."""
+    """Raise a SnapshotError if a syntax tree has an unknown key or kind of node, or runs a text as a query."""
     import duckdb
 
     nodes, kind_keys = list(walk(tree)), _KIND_KEYS.split()
@@ -57,3 +57,5 @@ def require_known_syntax(tree: Any) -> None:
         message = f"In DuckDB {duckdb.__version__}, the query has a part that snapkit can't check ({min(unknown)})."
         advice = "Write the query in another way, upgrade snapkit, or run `pip install 'duckdb==2.0.*'`."
         raise SnapshotError(message, "", advice)
+    if runs := {node.get("function_name", "").lower() for node in nodes} & {"query", "json_execute_serialized_sql"}:
+        raise SnapshotError(f"{min(runs)}() is not supported", "", "Write the query itself, in parentheses")

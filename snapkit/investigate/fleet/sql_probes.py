@@ -11,7 +11,6 @@ import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from snapkit.errors import SnapshotError
 from snapkit.investigate.fleet.sql_syntax import (
     Node,
     constant_of,
@@ -68,11 +67,7 @@ class Probe:
 
 
 def insert_probes(connection: Connection, tree: Any) -> list[Probe]:
-    """Change a SELECT so that it calls `probe(value, number)` and `probed(value, number)`. Return the probes.
-
-    Raises:
-        SnapshotError: The query runs a text as another query.
-    """
+    """Change a SELECT so that it calls `probe(value, number)` and `probed(value, number)`. Return the probes."""
     inserter = _Inserter(connection, select_node(tree))
     inserter.visit(tree)
     return inserter.probes
@@ -118,8 +113,6 @@ class _Inserter:
 
     def _probe_operands(self, node: Node) -> None:
         operation, read = operation_of(node), operands(node)
-        if operation in ("query", "json_execute_serialized_sql"):
-            raise SnapshotError(f"{operation}() is not supported", "", "Write the query itself, in parentheses")
         if _TAKES_LAMBDA.fullmatch(operation):
             del read[1:2]
         elif operation == "OPERATOR_TRY":  # It would hide the error of a conversion, at any depth.

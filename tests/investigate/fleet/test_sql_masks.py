@@ -9,6 +9,7 @@ import pytest
 
 from snapkit import Catalog, SnapshotError
 from snapkit._internal.schema.credentials import MASKED
+from snapkit.snapshot.condition_notes import ConditionWarning
 from snapkit.snapshot.secrets import masker
 from tests.security import interpolated
 from tests.support import samples
@@ -174,8 +175,9 @@ def test_what_needs_a_real_value_is_refused(catalog, query):
 
 
 def test_a_refusal_names_the_field_and_a_way_on(catalog):
-    with pytest.raises(SnapshotError, match=r"^Meta\.rack is masked.*snapkit search"):
+    with pytest.raises(SnapshotError, match=r"^Meta\.rack is masked.*reveal=True.*metadata=True.*search") as raised:
         catalog.sql(f"FROM nodes WHERE lower({RACK}) = 'r1'")
+    assert "regexp_replace" not in str(raised.value)  # It leaves nothing of a value that is masked as a whole.
 
 
 @pytest.mark.runs("always")
@@ -195,6 +197,31 @@ def test_an_event_whose_masks_depend_on_its_job_is_not_missed(tmp_path):
     assert len(catalog.sql(f"{events} != 'Task started by client'")) == len(interpolated.MESSAGES)
     with pytest.raises(SnapshotError, match="is masked"):
         catalog.sql(f"{events} = '{interpolated.MESSAGES[-2][1]}'")
+
+
+def events_catalog(folder, *messages):
+    events = [{"Type": "Driver Failure", "DisplayMessage": message} for message in messages]
+    alloc = {"ID": "a", "Job": JOBS[1], "TaskGroup": "g", "TaskStates": {"app": {"Events": events}}}
+    (folder / "0.snap").write_bytes(samples.archive({"allocs": [alloc], "jobs": JOBS}))
+    return Catalog(folder / "0.snap")
+
+
+@pytest.mark.runs("always")
+def test_only_messages_are_searched_beside_a_masked_word(tmp_path):
+    catalog = events_catalog(tmp_path, "Exit Code: 3", "can't get https://ci:Tr0ub4dor@example.com/a")
+    for query in ("FROM task_events WHERE Message", "FROM (SELECT Message AS text FROM task_events) WHERE text"):
+        with pytest.warns(ConditionWarning, match="masked words.*reveal=True"):
+            assert len(catalog.sql(f"{query} ILIKE '%exit code%'")) == 1
+    for value in ("Command", "coalesce(Command, Message)"):
+        with pytest.raises(SnapshotError, match="is masked"):
+            catalog.sql(f"FROM (SELECT {value} AS Message FROM tasks, task_events) WHERE Message LIKE '%stratum%'")
+
+
+@pytest.mark.runs("always")
+def test_a_message_that_is_masked_as_a_whole_stops_a_search(tmp_path):
+    catalog = events_catalog(tmp_path, "Exit Code: 3", "ghp_" + "a1B2" * 9)
+    with pytest.raises(SnapshotError, match="Message is masked"):
+        catalog.sql("FROM task_events WHERE Message LIKE 'ghp%'")
 
 
 #: Queries with the columns `id` and `v`.
