@@ -13,9 +13,11 @@ import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from datetime import timedelta
+from datetime import date, timedelta
+from decimal import Decimal
 from functools import cached_property
 from itertools import islice
+from numbers import Real
 from typing import Any, NamedTuple
 
 import numpy as np
@@ -86,6 +88,24 @@ class Column:
         """Whether it is masked, and has no lists or maps."""
         return self.is_masked and all(isinstance(cell, str | Masked) for cell in self.series.dropna())
 
+    @cached_property
+    def list_depth(self) -> int | None:
+        """How many lists are around each single value. None if the objects have no order but that of their text."""
+        if self.kind != "object":
+            return 0
+        values = list(self.series.dropna())
+        depth = 0
+        while values and all(isinstance(value, list) for value in values):
+            values = _items_at(values, 2)
+            depth += 1
+        is_plain_text = not depth and not self.is_masked and any(isinstance(value, str) for value in values)
+        return depth if _are_comparable(values) and not is_plain_text else None
+
+    @cached_property
+    def _is_share(self) -> bool:
+        """Whether it has fractions of a whole. A query can give the same name to a percentage."""
+        return self.name == "Share" and bool(self.series.dropna().between(0, 1).all())
+
     def cells(self, positions: Positions) -> list[Cell]:
         """Return the cells at some positions."""
         values = self.series.iloc[positions]
@@ -102,17 +122,22 @@ class Column:
                 return format_iso(value), value.timestamp() * 1000, full
             case "number", "Count":
                 return f"{value:,}"
-            case "number", "Share":
-                return f"{value:.1%}", None, f"{value:.6g}"
+            case "number", _ if self._is_share:
+                return f"{value:.1%}", None, text_of(value)
             case "number", name if name.endswith("Bytes"):
                 return size_text(value), None, f"{value:,} bytes"
         return _cell_of_text(as_masks(value))
 
     def order(self, descending: bool) -> Positions:
-        """Return the positions, sorted by value. The worst state is first, and rows without a value are last."""
+        """Return the positions, sorted by value. The worst state is first, and rows without a value are last.
+
+        Lists are compared item by item, as in Python. Missing items don't count.
+        """
         keys = self.series
-        if self.kind == "object" and not self.is_masked_text:
+        if self.list_depth is None:
             keys = keys.map(_sort_text, na_action="ignore").astype(STR).replace("", None)
+        elif depth := self.list_depth:
+            keys = keys.map(lambda cell: _items_at(cell, depth) or None, na_action="ignore")
         elif self.kind == "text" and self.name in STATES:
             keys = keys.map({text: f"{_rank(text)} {text}" for text in keys.dropna().unique()})
         return keys.sort_values(ascending=not descending, kind="stable").index.to_numpy()
@@ -176,6 +201,25 @@ class Column:
             case "boolean":
                 return word.capitalize()
         return word
+
+
+def _items_at(cell: list[Any], depth: int) -> list[Any]:
+    """Return the items at a depth of nested lists, without the missing ones."""
+    items = [cell]
+    for _ in range(depth):
+        items = [item for inner in items for item in inner if pd.isna(item) is not True]  # an array for a list
+    return items
+
+
+def _are_comparable(values: Sequence[Any]) -> bool:
+    """Whether these are single values that Python can sort, unlike a number and a text."""
+    if not all(isinstance(value, Real | Decimal | str | Masked | date | timedelta) for value in values):
+        return False
+    try:
+        min(values, default=None)
+    except TypeError:
+        return False
+    return True
 
 
 def _is_mask_of(cell: Any, text: str) -> bool:
@@ -390,7 +434,7 @@ def text_of(value: Any) -> str:
         case float() | np.floating():
             if value != value:  # NaN
                 return ""
-            return f"{value:.6g}"
+            return f"{value:.15g}"
         case timedelta() if value is not pd.NaT:
             nanoseconds = value.days * DAY + value.seconds * SECOND + value.microseconds * MICROSECOND
             return go_duration(nanoseconds + getattr(value, "nanoseconds", 0))

@@ -21,6 +21,12 @@ BROWSE = "browser = snapkit.browse(snap)\nbrowser"
 MANY = 20_000
 LAST_GROUP = "a-much-longer-name"
 LOCAL_TIME = re.compile(r"^2026-11-23T22:\d\d:\d\d[.\d]*Z\n.+ \(local time\)$")
+HOLD_NOTICES = """() => {
+    window.held = [];
+    window.realTimeout = window.setTimeout;
+    window.setTimeout = (act, delay, ...rest) =>
+        delay === 1500 ? window.held.push(act) : window.realTimeout(act, delay, ...rest);
+}"""
 
 
 def test_a_person_explores_a_snapshot(lab: Lab, browser) -> None:
@@ -287,3 +293,41 @@ def test_a_typed_path_becomes_a_column(lab: Lab, browser) -> None:
         expect(rows.get_by_role("gridcell").filter(has_text="masked:")).to_have_count(2)
         expect(field).to_have_value("Meta.rack=west-3")
         picture(page, "typed-path")
+
+
+def test_a_column_of_lists_is_sorted_and_copied(lab: Lab, browser) -> None:
+    memory = "TaskGroups.Tasks.Resources.MemoryMB"
+    code = f"""
+import snapkit
+
+view = snapkit.browse(snapkit.open("data/larger/larger.snap"), at="jobs")
+view.filter("{memory}>0")
+view
+"""
+    with lab.page(browser, lab.write("lists", code)) as page:
+        run_all(page)
+        grid = page.locator(f"{PANEL} .snapkit-rows")
+        heading = grid.get_by_role("columnheader", name=memory)
+        for order in ("ascending", "descending"):
+            heading.click()
+            expect(heading).to_have_attribute("aria-sort", order)
+        expect(grid.locator("[aria-rowindex='2']")).to_contain_text("[65536]")
+        expect(grid.locator("[aria-rowindex='3']")).to_contain_text("[16384]")
+        picture(page, "sorted-lists")
+
+        # The timer that ends the notice runs only when the test says so.
+        page.evaluate(HOLD_NOTICES)
+        status = grid.locator(".snapkit-status")
+        count = status.text_content()
+        for copies in (1, 2):
+            grid.locator(".snapkit-take-tsv").click()
+            page.wait_for_function(f"window.held.length === {copies}")
+        expect(status).to_have_text("Copied")
+        page.evaluate("window.held.splice(0).forEach(end => end())")
+        expect(status).to_have_text(count)
+        grid.locator(".snapkit-take-tsv").click()
+        expect(status).to_have_text("Copied")
+        grid.get_by_role("searchbox").fill(f"{memory}>60000")
+        expect(status).to_contain_text("1 of")
+        page.evaluate("window.held.forEach(end => end()); window.setTimeout = window.realTimeout; undefined")
+        assert status.text_content().startswith("1 of")

@@ -1,9 +1,13 @@
 """Copied code returns the rows in the order of the grid, also for a live or a salvaged snapshot."""
 
+from datetime import date
+from decimal import Decimal
+
 import pandas as pd
 import pytest
 
 import snapkit
+from snapkit._internal.display.masked import masked
 from snapkit.jupyter.grid_code import sorting_code
 from snapkit.jupyter.grid_columns import columns
 from tests.conftest import path_of
@@ -78,6 +82,8 @@ def test_the_code_of_a_timeline_keeps_the_sort_order():
     [
         [b"\xff\0", b"a", None, b"\x01\xfe", b"", b"'"],
         [[10], [9, 1], [], ["a"], [True], [{"b": None}], [9]],
+        [[pd.Timestamp("2026-01-02")], [pd.Timestamp("2026-01-01", tz="UTC")]],
+        [[[2], 1], [[1]], [3]],
         ["b", ["a", "z"], 10, None, True, {"a": 1}, ("c", "d"), "A\nB", "A B"],
     ],
 )
@@ -88,6 +94,62 @@ def test_the_code_sorts_objects_as_the_grid_does(values):
         names = {"rows": frame}
         exec(sorting_code(column, descending), names)
         assert list(names["rows"].index) == list(column.order(descending))
+
+
+def mask(digit: int, real: str):
+    return masked(f"masked:{digit:012}", real, is_str=False)
+
+
+@pytest.mark.parametrize(
+    "ascending",
+    [
+        [[-1], [0], [2.5], [768], [768, 128], [8192], [65536]],
+        [[None, 9], [10, None], [10, 1], [None, None, 100]],
+        [[[9], [2]], [None, [], [9, None, 10]], [[10]]],
+        [["a", "z"], ["a b"], [None, "b"]],
+        [[False], [False, True], [True]],
+        [[pd.Timedelta(days=2)], [pd.Timedelta(days=10)]],
+        [[pd.Timestamp("2026-01-01T09:00+09:00")], [pd.Timestamp("2026-01-01T01:00Z")]],
+        [[mask(3, "a")], [mask(1, "a"), "b"], ["b"], [None, mask(2, "c")]],
+        [[[mask(2, "a")]], [[mask(1, "b")]]],
+        [0, Decimal("9.5"), 10],
+        [date(2026, 1, 2), date(2026, 1, 10)],
+    ],
+)
+def test_the_grid_and_its_code_sort_by_values_and_not_by_their_text(ascending):
+    blanks = [None, [], [None]] if isinstance(ascending[0], list) else [None]
+    frame = pd.DataFrame({"Value": pd.Series([*blanks, *reversed(ascending)], dtype=object)})
+    [column] = columns(frame)
+    largest_first = list(range(len(blanks), len(frame)))
+    for descending in (False, True):
+        expected = [*(largest_first if descending else reversed(largest_first)), *range(len(blanks))]
+        names = {"rows": frame}
+        exec(sorting_code(column, descending), names)
+        assert list(column.order(descending)) == list(names["rows"].index) == expected
+
+
+@pytest.mark.parametrize("missing", [float("nan"), pd.NA, pd.NaT])
+def test_the_missing_values_of_pandas_do_not_count_in_a_list(missing):
+    [column] = columns(pd.DataFrame({"Value": [[missing], [10], [missing, 9]]}))
+    assert list(column.order(descending=False)) == [2, 1, 0]
+
+
+@pytest.mark.parametrize(
+    ("table", "path", "comparison"),
+    [("jobs", "TaskGroups.Tasks.Resources.MemoryMB", ">0"), ("allocs", "Job.TaskGroups.Tasks.Env.EXIT", "~.")],
+)
+def test_a_path_into_tasks_sorts_by_its_real_values(opened, table, path, comparison):
+    snap = opened("larger/larger")
+    real = snap.table(table, [path], reveal=True)[path]
+    browser = snapkit.browse(snap)
+    browser.show(table, f"{path}{comparison}")
+    for descending in (False, True):
+        sort_by(browser.grid, path)
+        keys = list(browser.grid.frame.index[browser.grid.positions])
+        values = list(real.loc[keys])
+        assert values == sorted(values, reverse=descending)
+        assert values[0] != values[-1]
+        assert list(run_code(browser.grid.text("code")).index) == keys
 
 
 def test_the_code_fetches_a_live_cluster_and_has_no_token(monkeypatch):

@@ -356,3 +356,11 @@ def test_a_static_table_counts_the_rows_and_columns_that_it_omits() -> None:
     html = snapkit.browse(pd.DataFrame(0, index=range(25), columns=list("abcdefghijk"))).to_html()
     assert "and 15 more</p>" in html
     assert "and 3 more columns" in html
+
+
+def test_a_number_keeps_its_digits_on_the_screen_and_in_csv() -> None:
+    numbers = {"Mean": [1234567.0, 99.96], "Epoch": [1767225600.25, 12_000_000_000.0], "Share": [37.5, 0.5]}
+    grid = Grid(pd.DataFrame(numbers))
+    expected = [["1234567", "1767225600.25", "37.5"], ["99.96", "12000000000", "0.5"]]
+    assert grid.rows(0, 2) == expected
+    assert [line.split(",") for line in grid.text("csv").splitlines()[1:]] == expected

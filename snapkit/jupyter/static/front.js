@@ -84,14 +84,20 @@ async function takeAway({ form, text }, status) {
     URL.revokeObjectURL(url);
     return;
   }
-  const before = status.textContent;
   try {
     await copyToClipboard(text);
-    status.textContent = "Copied";
+    showBriefly(status, "Copied");
   } catch {
-    status.textContent = "The web browser does not allow copying here";
+    showBriefly(status, "The web browser does not allow copying here");
   }
-  setTimeout(() => (status.textContent = before), 1500);
+}
+
+// Cover the text of an element for a moment. A newer text removes the notice, and `replaceWith()` then does nothing.
+function showBriefly(node, text) {
+  const notice = document.createTextNode(text);
+  notice.covered = node.firstChild?.covered ?? node.textContent;
+  node.replaceChildren(notice);
+  setTimeout(() => notice.replaceWith(notice.covered), 1500);
 }
 
 // Keep JupyterLab from using single keys as commands while the widget has the focus. Keys with Control, Command or Alt
