@@ -1,41 +1,47 @@
-"""Prints tables. `show_frame()` and `show_rows()` turn values into text and choose columns, and `draw()` prints text.
+"""Prints the tables of all commands. `show_frame()` and `show_rows()` print values, and `draw()` prints text.
 
-A terminal gets tables that fit its width. A pipe gets complete lines.
+A pipe gets a heading and one line for each row, with every column and whole values. A screen may wrap or hide, and says
+what it hid, but never hides what the user named. `is_screen()` tells them apart.
 """
 
 from __future__ import annotations
 
 import json
-import os
 import re
 import sys
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from textwrap import wrap
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from decimal import Decimal
+from typing import TYPE_CHECKING, Any
 
+from snapkit._internal.display.details import on_one_line
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import aligned, counted
+from snapkit._internal.display.text import aligned, counted, key_text
 from snapkit._internal.shortening import shorten
-from snapkit.cli.output import cell, echo, print_json, print_text, width
+from snapkit.cli.output import MAX_CELL, cell, echo, footer, is_screen, note, print_json, print_text, width
+from snapkit.cli.table_widths import GAP, Column, fitting_widths
 
 if TYPE_CHECKING:
     import pandas as pd
 
+MAX_PREVIEW = 300  # characters of a stored value on a screen, unless the user has named its column
+MAX_PADDED = 200  # characters. In a pipe, a longer cell does not widen the other rows
+TIME = re.compile(r"^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d+)?Z$")
+UUID = re.compile(r"([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+#: The columns of snapkit's own results that get thousands separators on a screen.
+AMOUNTS = re.compile(r"Count|Bytes|Rows|Records|Size|Growth|Copies|First|Last|PerWeek")
 
-GAP = 2  # characters between two columns
 
-_Row: TypeAlias = dict[str, str]  # the text for each column, such as `{"JobID": "web", "Bytes": "1,024"}`
-
-
-def show_frame(frame: pd.DataFrame, json_: bool, limit: int | None, **more: Any) -> None:
+def show_frame(frame: pd.DataFrame, json_: bool, limit: int | None, **more: Any) -> list[str]:
     """Print a DataFrame as `show_rows()` prints rows. The names of its index are the key."""
-    from snapkit.snapshot.export import records
+    from snapkit._internal.display.frames import KEY_TEXT
+    from snapkit.snapshot.arrow_frames import json_columns
 
-    limit = row_limit(limit, json_)
-    rows = list(records(frame.head(limit or len(frame))))
+    shown = frame.head(row_limit(limit, json_) or len(frame))
+    columns = json_columns(shown, readable_durations=not json_)
+    if "Key" in columns and not more.get("is_data"):
+        columns.pop(KEY_TEXT, None)  # It repeats Key.
     keys = [str(name) for name in frame.index.names if name]
-    numbers = [str(name) for name in frame.columns if frame[name].dtype.kind in "iuf"]
-    show_rows(rows, json_, keys=keys, numbers=numbers, total=len(frame), **more)
+    return show_rows(list(columns), zip(*columns.values(), strict=True), json_, keys=keys, total=len(frame), **more)
 
 
 def row_limit(limit: int | None, json_: bool = False) -> int:
@@ -45,138 +51,171 @@ def row_limit(limit: int | None, json_: bool = False) -> int:
     return limit or 0
 
 
+def shown_events(limit: int | None) -> slice:
+    """Return which rows of a list in the order of time to print. A screen gets the newest."""
+    count = row_limit(limit)
+    return slice(-count, None) if is_screen() else slice(count or None)
+
+
 def show_rows(
-    rows: Sequence[Mapping[str, Any]],
+    names: Sequence[str],
+    rows: Iterable[Sequence[Any]],
     json_: bool,
     *,
-    columns: Literal["all", "filled", "fitting"] = "fitting",
-    keys: Sequence[str] = (),  # the columns that identify a row; shown first
-    first: Sequence[str] = (),  # the columns that come next
-    numbers: Sequence[str] = (),  # the columns that are right-aligned
-    total: int = 0,  # how many rows there are, if `rows` has fewer
-    others: str = "in --json",  # where to find the columns that don't fit
-) -> None:
-    """Print rows, which have the same columns, as JSON or as a table.
+    keys: Sequence[str] = (),
+    named: Collection[str] = (),
+    main: Sequence[str] | None = None,
+    is_data: bool = False,
+    total: int = 0,
+    others: str = "in --json",
+) -> list[str]:
+    """Print rows of JSON values as JSON or as a table. Return the columns in which the table shows a mask.
 
-    `columns`: `all` shows every column, with full IDs. `filled` omits empty columns. `fitting` also omits those that
-    exceed the width of the terminal.
+    Args:
+        names: The columns.
+        rows: A value for each column.
+        json_: Print JSON.
+        keys: The columns that identify a row. A screen always has them.
+        named: The columns that the user has asked for. A screen has them whole.
+        main: The columns that answer the question, the most important first. Default: all.
+        is_data: Whether the columns are those of a snapshot or a query. Then their names never change how a value is
+            printed, and a screen has as many as fit. Otherwise, it has exactly the main ones that are not empty.
+        total: How many rows there are, if `rows` has fewer.
+        others: Where to find the columns that a screen hides.
     """
+    values = list(rows)
     if json_:
-        print_json(list(rows))
-        return
-    if not rows:
-        echo("0 rows")
-        return
-    names = [name for name in dict.fromkeys([*keys, *first, *rows[0]]) if name in rows[0]]
-    cells = [{name: _format_cell(row[name], name, name in keys) for name in names} for row in rows]
-    with_short_ids: set[str] = set()
-    if sys.stdout.isatty() and columns != "all":
-        cells, with_short_ids = _with_short_ids(cells)
-    shown = _choose_columns(columns, names, keys, cells)
-    titles = _fit_column_titles(shown, cells)
-    if first and set(shown) <= set(keys):  # the key alone is not enough
-        shown, titles = names[: len(keys) + len(first)], None
-    if titles is None:  # print each row as a list of names and values
-        for row in cells:
-            draw(("", ""), [(cell(name), row[name]) for name in shown if row[name]])
-            echo("")
+        print_json([dict(zip(names, row, strict=True)) for row in values])
+        return []
+    on_screen = is_screen()
+    columns = []
+    for position, name in enumerate(names):
+        texts = [_text_of(row[position], "" if is_data else name, name in keys, on_screen) for row in values]
+        has_numbers = {type(row[position]) for row in values} - {type(None)} in ({int}, {float}, {int, float})
+        has_times = bool(TIME.match(next(filter(None, texts), "")))
+        columns.append(Column(name, texts, has_numbers, is_unbroken=name in keys or has_numbers or has_times))
+    if not on_screen:
+        _draw_columns(columns)
+    elif not values:
+        footer("0 rows")
     else:
-        right = [i for i, name in enumerate(shown) if name in numbers]
-        draw(titles, ([row[name] for name in shown] for row in cells), right)
-    summary = count_summary(total or len(rows), "row", len(rows))
-    if with_short_ids & {*shown}:
-        summary += ". Short IDs work as arguments; --json has the full ones"
-    echo(summary)
-    omitted = [name for name in names if name not in shown]
-    if omitted and columns == "fitting":
-        echo(*wrap(f"More columns, {others}: {', '.join(omitted)}", width(), subsequent_indent="  "))
+        shown, remarks = _show_on_screen(columns, keys, named, names if main is None else main, is_data)
+        footer(". ".join([count_summary(total or len(values), "row", len(values)), *remarks]))
+        for label, is_empty in ((f"More columns, {others}", False), ("Empty columns", True)):
+            if hidden := [each.name for each in columns if each not in shown and each.is_empty == is_empty]:
+                footer(f"{label}: {', '.join(hidden)}")
+        columns = shown
+    return [column.name for column in columns if any("masked:" in text for text in column.cells)]
 
 
-FRACTIONAL_TIME = re.compile(r"^(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)\.\d+Z$")  # tables omit the fraction
-#: Numeric columns that get thousands separators.
-AMOUNTS = re.compile(r"Count|Bytes|Rows|Records|Size|Growth|Copies|First|Last|PerWeek")
-
-
-def _format_cell(value: Any, name: str, is_key: bool) -> str:
-    """Return a value of the column `name` as text, such as `1,024` for a size and `shop/web` for a key."""
+def _text_of(value: Any, name: str, is_key: bool, on_screen: bool) -> str:
+    """Return a value as one line. `name` is that of a column of snapkit's own, such as `Bytes`, or else empty."""
     if value is None:
         return "(none)" if is_key else ""
-    if name == "Share" and isinstance(value, float):
-        return f"{value:.1%}"
-    if isinstance(value, int) and not isinstance(value, bool) and AMOUNTS.search(name):
+    if isinstance(value, str):
+        return plain_line(TIME.sub(r"\1Z", value) if on_screen else value)
+    if isinstance(value, float):  # `repr()` has all digits, but may have an exponent
+        return f"{value:.1%}" if name == "Share" else f"{Decimal(repr(value)):f}".removesuffix(".0")
+    if type(value) is int and on_screen and AMOUNTS.search(name):
         return f"{value:,}"
-    if isinstance(value, float):
-        return f"{value:.3g}"
-    if isinstance(value, tuple):
-        return cell("/".join(str(part) for part in value))
+    if isinstance(value, tuple | list) and name == "Key":
+        return plain_line(key_text(value))
     if isinstance(value, dict | list):
-        return plain_line(shorten(json.dumps(value, ensure_ascii=False), 60))  # --json shows all
-    return cell(FRACTIONAL_TIME.sub(r"\1Z", str(value)))
+        return plain_line(json.dumps(value, ensure_ascii=False))
+    return str(value)
 
 
-def _with_short_ids(rows: list[_Row]) -> tuple[list[_Row], set[str]]:
-    """Shorten IDs as the nomad command does, if they stay unique. Return the rows, and the columns that have IDs."""
-    uuid = re.compile(r"([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-    ids = {match[0] for row in rows for value in row.values() for match in uuid.finditer(value)}
-    if not ids or len({each[:8] for each in ids}) < len(ids):
-        return rows, set()
-    columns = {name for row in rows for name, value in row.items() if uuid.search(value)}
-    return [{name: uuid.sub(r"\1", value) for name, value in row.items()} for row in rows], columns
+def _show_on_screen(
+    columns: list[Column], keys: Sequence[str], named: Collection[str], main: Sequence[str], is_data: bool
+) -> tuple[list[Column], list[str]]:
+    """Print the columns that fit. Return them, and a sentence for each way in which their values are shortened."""
+    filled = {column.name for column in columns if not column.is_empty}
+    main = [name for name in main if name in filled]
+    offered = {*keys, *named, *(filled if is_data else main)}
+    columns = [column for column in columns if column.name in offered] or columns[:1]
+    with_short_ids = _shorten_ids([each for each in columns if each.name not in named]) if sys.stdout.isatty() else []
+    required = [*named] if is_data else [*named, *main]
+    widths = fitting_widths(columns, width(), keys, required, main)
+    if main and widths.keys() <= {*keys} - {*main}:  # The key alone would be no answer.
+        widths = {}
+    shown = [column for column in columns if column.name in (widths or {*keys, *required, *main, columns[0].name})]
+    limit = MAX_PREVIEW if is_data else MAX_CELL
+    cut = [column for column in shown if column.name not in named and max(map(len, column.cells)) > limit]
+    for column in cut:
+        column.cells = [shorten(text, limit) for text in column.cells]
+    if widths:
+        _draw_columns(shown, list(widths.values()))
+    else:  # Each row becomes a list of names and values.
+        for row in zip(*(column.cells for column in shown), strict=True):
+            pairs = zip((column.name for column in shown), row, strict=True)
+            draw(("", ""), [(cell(name), text) for name, text in pairs if text or name in named])
+            echo("")
+    remarks = [f"Long values of {', '.join(column.name for column in cut)} are cut"] if cut else []
+    if any(column.name in with_short_ids for column in shown):
+        remarks.append("IDs are shortened")
+    if remarks:
+        remarks[-1] += "; --json has them whole"
+    return shown, remarks
 
 
-def _choose_columns(columns: str, names: list[str], keys: Sequence[str], rows: list[_Row]) -> list[str]:
-    """Return the columns to show, at least one. `show_rows()` explains `columns`."""
-    if columns == "all":
-        return names
-    filled = [name for name in names if name in keys or any(row[name] for row in rows)] or names[:1]
-    if columns == "filled":
-        return filled
-    widths = [max(len(name), *(len(row[name]) for row in rows)) for name in filled]
-    while len(widths) > 1 and not _fits_on_line(widths):
-        widths.pop()
-    return filled[: len(widths)]
+def _shorten_ids(columns: Sequence[Column]) -> list[str]:
+    """Shorten IDs in place as the nomad command does, if they stay unique. Return the columns that have IDs."""
+    ids = {match[0] for column in columns for text in column.cells for match in UUID.finditer(text)}
+    if len({each[:8] for each in ids}) < len(ids):
+        return []
+    with_ids = [column for column in columns if any(map(UUID.search, column.cells))]
+    for column in with_ids:
+        column.cells = [UUID.sub(r"\1", text) for text in column.cells]
+    return [column.name for column in with_ids]
 
 
-def _fit_column_titles(names: list[str], rows: list[_Row]) -> list[str] | None:
-    """Return the titles of columns, on two lines if necessary. None: even with wrapped cells, the table is too wide."""
-    in_one_line = [plain_line(name) for name in names]
-    in_two_lines = [re.sub(r"(?<=[a-z])(?=[A-Z])", "\n", name) for name in names]  # such as `NodeName`
-    if not sys.stdout.isatty():
-        return in_one_line
-    for titles in (in_one_line, in_two_lines):
-        columns = zip(titles, *([row[name] for name in names] for row in rows), strict=True)
-        longest_words = [max((len(word) for text in column for word in text.split()), default=0) for column in columns]
-        if _fits_on_line(longest_words):
-            return titles
-    return None
+def _draw_columns(columns: Sequence[Column], widths: Sequence[int] = ()) -> None:
+    titles = [plain_line(column.name) for column in columns]
+    if widths:
+        titles = [Column(title, []).title(each) for title, each in zip(titles, widths, strict=True)]
+    right = [position for position, column in enumerate(columns) if column.has_numbers]
+    draw(titles, zip(*(column.cells for column in columns), strict=True), right, widths)
 
 
-def _fits_on_line(widths: Sequence[int]) -> bool:
-    """Whether columns of these widths fit on a line."""
-    return sum(widths) + GAP * len(widths) - 1 <= width()
-
-
-def count_summary(count: int, noun: str, shown: int) -> str:
-    """Return `3 rows`, or `300 rows, 50 shown (--limit 0 for all)`."""
+def count_summary(count: int, noun: str, shown: int, which: str = "") -> str:
+    """Return `3 rows`, or `300 rows, 50 shown (--limit 0 for all)`. `which` is a word such as `the newest`."""
     if shown < count:
-        return f"{counted(count, noun)}, {shown:,} shown (--limit 0 for all)"
+        return f"{counted(count, noun)}, {f'{which} {shown:,}'.lstrip()} shown (--limit 0 for all)"
     return counted(count, noun)
 
 
-def draw(names: Sequence[str], rows: Iterable[Sequence[str]], right: Collection[int] = ()) -> None:
-    """Print a table, if it has rows. Columns at the positions in `right` are right-aligned. Empty names: no header."""
-    rows = list(rows)
-    if not rows:
+def hint_at_masks(places: Collection[str], metadata: bool, *, is_asked_for: bool) -> None:
+    """Name the option that shows the masked values of a table. `places` are their columns or paths.
+
+    In a pipe, `grep` would miss these values. So stderr gets the hint if the user has asked for them, or is watching.
+    """
+    if not places:
         return
-    if sys.stdout.isatty() or "COLUMNS" in os.environ:
-        lines = _lines_for_terminal(names, rows, right)
-    else:
+    hint = "To see the masked values, add --reveal."
+    if not metadata and any(re.search(r"(?i)meta\b", place) for place in places):
+        hint = "To see masked metadata, add --metadata. For secrets too, add --reveal."
+    if is_screen():
+        footer(hint)
+    elif is_asked_for or sys.stderr.isatty():
+        note(hint)
+
+
+def draw(
+    names: Sequence[str], rows: Iterable[Sequence[str]], right: Collection[int] = (), widths: Sequence[int] = ()
+) -> None:
+    """Print a table of text. Columns at the positions in `right` are right-aligned. Empty names: no heading."""
+    rows = list(rows)
+    if not is_screen():
         lines = _lines_for_pipe(names, rows, right)
+    else:
+        lines = _lines_for_screen(names, rows, right, widths) if rows else []
     print_text("".join(f"{line.rstrip()}\n" for line in lines))
 
 
-def _lines_for_terminal(names: Sequence[str], rows: list[Sequence[str]], right: Collection[int]) -> list[str]:
-    """Return the lines of a table that fits the terminal, because Rich wraps long cells."""
+def _lines_for_screen(
+    names: Sequence[str], rows: list[Sequence[str]], right: Collection[int], widths: Sequence[int]
+) -> list[str]:
+    """Return the lines of a table that fits the screen, because Rich wraps long cells."""
     from rich import box
     from rich.console import Console
     from rich.padding import Padding
@@ -186,31 +225,37 @@ def _lines_for_terminal(names: Sequence[str], rows: list[Sequence[str]], right: 
     if any(names):
         table.box = box.SIMPLE_HEAD
     for i, name in enumerate(names):
-        table.add_column(name, justify="right" if i in right else "left", overflow="fold")
+        limit = widths[i] if widths else None
+        table.add_column(name, justify="right" if i in right else "left", overflow="fold", max_width=limit)
     for row in rows:
         # An indented cell keeps its indentation when it is wrapped.
         table.add_row(*(Padding.indent(text[2:], 2) if text.startswith("  ") else text for text in row))
     # On a dumb terminal, rich ignores a width without a height.
-    # No styles: `print_text()` would replace their escape characters.
-    console = Console(width=width(), height=24, color_system=None, highlight=False, markup=False, legacy_windows=False)
+    # No styles: `print_text()` would replace their escape characters. No emoji: `:100:` in a value is text.
+    console = Console(
+        width=width(), height=24, color_system=None, highlight=False, markup=False, emoji=False, legacy_windows=False
+    )
     with console.capture() as drawn:  # Rich would exit if the pipe is closed
         console.print(table)
     return drawn.get().splitlines()
 
 
-def _lines_for_pipe(names: Sequence[str], rows: list[Sequence[str]], right: Collection[int]) -> list[str]:
-    """Return the lines of a table with unwrapped cells. The layout is that of Rich, which is much slower."""
+def _lines_for_pipe(names: Sequence[str], rows: list[Sequence[str]], right: Collection[int]) -> Iterator[str]:
+    """Yield the heading, and a line for each row. An empty cell is `-`, so that `awk` counts it as a field."""
     from rich.cells import cell_len
 
-    if not any(names):
-        return [*aligned(rows, right, GAP - 1, cell_len)]
-    header, *lines = (f" {line}" for line in aligned([names, *rows], right, GAP, cell_len))
-    return ["", header, f" {'─' * (cell_len(header) - 1)}", *lines, ""]
+    def padded_width(text: str) -> int:
+        return min(len(text) if text.isascii() else cell_len(text), MAX_PADDED)
+
+    lines = [[text if text.strip() else "-" for text in row] for row in rows]
+    return aligned([names, *lines] if any(names) else lines, right, GAP, padded_width)
 
 
 def with_details(cells: Sequence[str], column: int) -> Iterator[list[str]]:
-    """Yield a row, and one more for each further line that `on_lines()` put into the cell at a position."""
+    """Yield a row. On a screen, each further line that `on_lines()` put into one of its cells gets another row."""
     first, *details = cells[column].split("\n")
+    if not is_screen():
+        first, details = on_one_line(first, [detail.strip() for detail in details]), []
     yield [cell(first if position == column else text) for position, text in enumerate(cells)]
     for detail in details:
         yield [cell(detail) if position == column else "" for position in range(len(cells))]

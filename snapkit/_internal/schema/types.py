@@ -46,7 +46,6 @@ class RecordType:
     time_may_be_older: bool = False  # the times of a record may be those of an earlier write
     description: tuple[str, ...] = ()  # the fields that describe a record whose key is not human-readable
     past_times: tuple[str, ...] = ()  # the times that can't be later than the snapshot
-    columns: tuple[str, ...] = ()  # the columns that are shown first, after the key. Empty: all that are not nested
     #: The fields in other records with the key of a record of this type: `Field`, or `Struct.Field`.
     named_by: tuple[str, ...] = ()
     #: The fields with the keys of the records to which a record belongs, by the table of those records.
@@ -80,7 +79,6 @@ TYPES: tuple[RecordType, ...] = (
         0, "Node", "nodes", "Node", ("ID",), "0.1",
         group="Machines", position=3,
         event="node", description=("Name",), past_times=("StatusUpdatedAt",),
-        columns=("Name", "Status", "SchedulingEligibility", "NodePool", "Datacenter", "NodeClass", "StatusUpdatedAt"),
         named_by=("NodeID", "PrevNodeID"),
         belongs_to={"node_pools": "NodePool"},
         preflight="preflight.nodes",
@@ -90,7 +88,6 @@ TYPES: tuple[RecordType, ...] = (
         1, "Job", "jobs", "Job", ("Namespace", "ID"), "0.1",
         group="Workloads", position=5, stamped=True, tracks_writes=True, reuses_names=True,
         event="job", past_times=("SubmitTime",),
-        columns=("Type", "Status", "Stop", "Priority", "Version", "NodePool", "SubmitTime"),
         named_by=("JobID", "ParentID", "Job.ID", "PeriodicLaunch.ID"),
         belongs_to={
             "jobs": "ParentID", "node_pools": "NodePool", "acl_tokens": "NomadTokenID", "namespaces": "Namespace",
@@ -106,7 +103,6 @@ TYPES: tuple[RecordType, ...] = (
         3, "Eval", "evals", "Evaluation", ("ID",), "0.1",
         group="Workloads", position=6, stamped=True,
         event="eval", description=("JobID", "TriggeredBy"), past_times=("CreateTime", "ModifyTime"),
-        columns=("JobID", "Status", "TriggeredBy", "Type", "StatusDescription", "Namespace", "ModifyTime"),
         named_by=("BlockedEval", "EvalID", "FollowupEvalID", "NextEval", "PreviousEval", "EvaluationStub.ID"),
         belongs_to={"nodes": "NodeID", "jobs": "JobID", "deployments": "DeploymentID"},
     ),
@@ -114,7 +110,6 @@ TYPES: tuple[RecordType, ...] = (
         4, "Alloc", "allocs", "Allocation", ("ID",), "0.1",
         group="Workloads", position=7,
         event="alloc", description=("Name",), past_times=("CreateTime", "ModifyTime"),
-        columns=("JobID", "TaskGroup", "ClientStatus", "DesiredStatus", "NodeName", "Namespace", "ModifyTime"),
         named_by=("AllocID", "AllocationID", "NextAllocation", "PreemptedAllocations", "PreemptedByAllocation",
             "PrevAllocID", "PreviousAllocation", "AllocListStub.ID", "Allocation.ID"),
         belongs_to={"nodes": "NodeID", "jobs": "JobID", "evals": "EvalID", "deployments": "DeploymentID"},
@@ -144,7 +139,6 @@ TYPES: tuple[RecordType, ...] = (
         9, "JobVersion", "job_versions", "Job", ("Namespace", "ID", "Version"), "0.6",
         group="Workloads", position=12, index_row="job_version", stamped=True, tracks_writes=True,
         event="job_version", past_times=("SubmitTime",),
-        columns=("Type", "Status", "Stable", "Stop", "Priority", "SubmitTime"),
         belongs_to={"jobs": "ID"},
         write_right="submit-job",
     ),
@@ -152,7 +146,6 @@ TYPES: tuple[RecordType, ...] = (
         10, "Deployment", "deployments", "Deployment", ("ID",), "0.6",
         group="Workloads", position=13, index_row="deployment", stamped=True,
         event="deployment", description=("JobID", "JobVersion"), past_times=("CreateTime", "ModifyTime"),
-        columns=("JobID", "JobVersion", "Status", "StatusDescription", "Namespace"),
         named_by=("DeploymentID",),
         belongs_to={"jobs": "JobID"},
     ),
@@ -161,7 +154,6 @@ TYPES: tuple[RecordType, ...] = (
         group="Access", position=18, index_row="acl_policy", stamped=True, only_people_write=True, tracks_writes=True,
         reuses_names=True,
         event="acl_policy", label="ACL policy {Name}",
-        columns=("Description", "ModifyIndex"),
         named_by=("ACLRolePolicyLink.Name", "ACLToken.Policies"),
         preflight="preflight.policies", api_path="/v1/acl/policy/{}",
         write_right="management",
@@ -170,7 +162,6 @@ TYPES: tuple[RecordType, ...] = (
         12, "ACLToken", "acl_tokens", "ACLToken", ("AccessorID",), "0.7",
         group="Access", position=19, index_row="acl_token", stamped=True, only_people_write=True, tracks_writes=True,
         event="acl_token", description=("Name",), past_times=("CreateTime",),
-        columns=("Name", "Type", "Global", "Policies", "Roles", "CreateTime", "ExpirationTime"),
         named_by=("NomadTokenID", "DrainMetadata.AccessorID"),
         belongs_to={"acl_policies": "Policies", "acl_roles": "Roles"},
         preflight="preflight.tokens", api_path="/v1/acl/token/{}",
@@ -212,7 +203,6 @@ TYPES: tuple[RecordType, ...] = (
         18, "CSIVolume", "csi_volumes", "CSIVolume", ("Namespace", "ID"), "0.11",
         group="Machines", position=17, reuses_names=True,
         event="volume", label="CSI volume {ID}", time_may_be_older=True, description=("Name",),
-        columns=("Name", "PluginID", "Schedulable", "AccessMode", "NodesHealthy", "NodesExpected"),
         belongs_to={"csi_plugins": "PluginID"},
         preflight="preflight.volumes",
         write_right="csi-write-volume",
@@ -230,14 +220,12 @@ TYPES: tuple[RecordType, ...] = (
         21, "ServiceRegistration", "services", "ServiceRegistration", ("ID",), "1.3",
         group="Workloads", position=23, index_row="service_registrations", stamped=True,
         event="service", label="Service {ServiceName} of job {JobID}", description=("ServiceName",),
-        columns=("ServiceName", "JobID", "Address", "Port", "Namespace", "NodeID", "AllocID"),
         belongs_to={"jobs": "JobID", "nodes": "NodeID", "allocs": "AllocID"},
     ),
     RecordType(
         22, "Variables", "variables", "VariableEncrypted", ("Namespace", "Path"), "1.4",
         group="Secrets", position=24, stamped=True, tracks_writes=True, reuses_names=True,
         event="variable", label="Variable {Path}", past_times=("CreateTime", "ModifyTime"),
-        columns=("KeyID", "CreateTime", "ModifyTime"),
         belongs_to={"root_keys": "KeyID", "root_key_meta": "KeyID", "namespaces": "Namespace"},
         preflight="preflight.variables", api_path="/v1/var/{}",
         write_right="variable write",
@@ -258,7 +246,6 @@ TYPES: tuple[RecordType, ...] = (
         25, "ACLRole", "acl_roles", "ACLRole", ("ID",), "1.4",
         group="Access", position=28, stamped=True, only_people_write=True, tracks_writes=True,
         event="acl_role", label="ACL role {Name} ({ID:.8})", description=("Name",),
-        columns=("Name", "Description", "Policies"),
         named_by=("ACLTokenRoleLink.ID",),
         belongs_to={"acl_policies": "Policies"},
         preflight="preflight.policies", api_path="/v1/acl/role/name/{}",
@@ -293,7 +280,6 @@ TYPES: tuple[RecordType, ...] = (
     RecordType(
         29, "JobSubmission", "job_submissions", "JobSubmission", ("Namespace", "JobID", "Version"), "1.6.6",
         group="Workloads", position=31, index_row="",
-        columns=("Format", "JobModifyIndex"),
         belongs_to={"jobs": "JobID"},
         write_right="submit-job",
     ),
@@ -309,7 +295,6 @@ TYPES: tuple[RecordType, ...] = (
         group="Machines", position=32, stamped=True,
         event="volume", label="Host volume {Name} ({ID:.8})", time_may_be_older=True, description=("Name",),
         past_times=("CreateTime", "ModifyTime"),
-        columns=("Name", "State", "NodePool", "NodeID", "CapacityBytes", "CreateTime"),
         belongs_to={"nodes": "NodeID", "node_pools": "NodePool"},
         preflight="preflight.volumes",
         write_right="host-volume-create",
@@ -319,13 +304,17 @@ TYPES: tuple[RecordType, ...] = (
         group="Access", position=20, stamped=True, only_people_write=True, tracks_writes=True, reuses_names=True,
         required_since=(1, 0),
         event="namespace", label="Namespace {Name}",
-        columns=("Description", "Quota"),
         named_by=("Namespace",),
         preflight="preflight.namespaces", api_path="/v1/namespace/{}",
         write_right="management",
     ),
 )
 # fmt: on
+#: The tables of `snapshot/flat_tables.py`, for code that can't wait for the import of pandas.
+FLAT_TABLE_NAMES = (
+    *("task_groups", "job_counts", "tasks", "task_states", "task_events"),
+    *("alloc_resources", "node_resources", "ports", "job_references", "placement_failures"),
+)
 BY_BYTE: Mapping[int, RecordType] = {t.byte: t for t in TYPES}
 BY_TABLE: Mapping[str, RecordType] = {t.table: t for t in TYPES}
 

@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.display.dates import format_time
 from snapkit._internal.progress import phase, title_of
+from snapkit._internal.schema.types import BY_BYTE, FLAT_TABLE_NAMES, record_type, type_name
 from snapkit.cli.app import app
 from snapkit.cli.inputs import advise_salvage, source_of
 from snapkit.cli.options import File, Identity, Json
-from snapkit.cli.output import cell, note, print_json
+from snapkit.cli.output import cell, echo, is_screen, note, print_json
 from snapkit.cli.tables import draw
 from snapkit.errors import SnapshotError
 
@@ -24,7 +25,6 @@ def inspect(file: File, identity: Identity = None, json_: Json = False) -> None:
     --json has the same keys as `nomad operator snapshot inspect -json`.
     """
     from snapkit import archive
-    from snapkit._internal.schema.types import BY_BYTE, record_type, type_name
     from snapkit.archive.archive_notes import describe_warning, note_copies, note_flaws, note_rest
     from snapkit.archive.format.records import Framer
 
@@ -69,10 +69,14 @@ def _print_inspected(container: Archive, stats: list[dict[str, Any]], tables: li
         "Index, term": f"{meta.get('Index', 'unknown')}, {meta.get('Term', 'unknown')}",
         "Servers": ", ".join(str(server.get("Address")) for server in servers) or "unknown",
         "State": f"{total:,} bytes, SHA-256 {next(m.sha256 for m in container.members if m.name == 'state.bin')}",
+        "Flat tables": ", ".join(FLAT_TABLE_NAMES),
     }
     draw(("", ""), [(name, cell(str(value))) for name, value in summary.items()])
+    grouping = "," if is_screen() else ""
+    if not is_screen():
+        echo("")
     rows = [
-        (row["Name"], table, f"{row['Count']:,}", f"{row['Sum']:,}", f"{row['Sum'] / total:.1%}")
+        (row["Name"], table, f"{row['Count']:{grouping}}", f"{row['Sum']:{grouping}}", f"{row['Sum'] / total:.1%}")
         for row, table in zip(stats, tables, strict=True)
     ]
     draw(("Type", "Table", "Count", "Bytes", "Share"), rows, right=(2, 3, 4))

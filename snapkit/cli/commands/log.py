@@ -16,8 +16,8 @@ from snapkit._internal.typed_times import moment_of
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, note_gaps, note_missing, require_free
 from snapkit.cli.options import Json, Limit, Output, Overwrite, Reveal, argument, option
-from snapkit.cli.output import cell, echo, is_unread, note, print_json, print_prose, print_result
-from snapkit.cli.tables import count_summary, draw, row_limit, show_frame, with_details
+from snapkit.cli.output import cell, footer, is_screen, is_unread, note, print_json, print_result, remark
+from snapkit.cli.tables import count_summary, draw, show_frame, shown_events, with_details
 from snapkit.errors import SnapshotError
 
 if TYPE_CHECKING:
@@ -99,14 +99,14 @@ def log(
         for each in token or ():
             opened._refuse_secret(each)
         quiet = json_ or output is not None
-        lay_out = on_one_line if quiet else on_lines
+        lay_out = on_one_line if quiet or not is_screen() else on_lines
         rows = opened._frame(people=not all_, lay_out=lay_out)
         _note_missing(rows, token or (), namespace)
         if not quiet:
-            echo(_describe_coverage(opened, rows if all_ else opened.entries))
+            remark(_describe_coverage(opened, rows if all_ else opened.entries))
         _show(select(rows, **conditions), opened.tokens, limit, output, overwrite, json_)
         if not quiet:
-            print_prose(f"{LIMITS}\n")
+            remark(LIMITS)
         while follow and not is_unread():
             with paused():
                 time.sleep(FOLLOW_SECONDS)
@@ -114,7 +114,7 @@ def log(
             rows = opened._frame(people=not all_, lay_out=lay_out)
             rows = select(rows[rows.index > last], **conditions)  # the index is the Raft index
             if len(rows):
-                _show(rows, opened.tokens, 0, None, False, json_)
+                _show(rows, opened.tokens, 0, None, False, json_, has_heading=is_screen())
         require_complete(opened)
 
 
@@ -179,6 +179,8 @@ def _show(
     output: Path | None,
     overwrite: bool,
     json_: bool,
+    *,
+    has_heading: bool = True,
 ) -> None:
     """Print or write some rows of a log. `names`: the names of all tokens, by AccessorID."""
     if output is not None:
@@ -191,7 +193,7 @@ def _show(
     if json_:
         show_frame(rows, True, limit)
         return
-    shown = rows[: row_limit(limit) or None]
+    shown = rows.iloc[shown_events(limit)]
     names = told_apart(names)
     lines: list[list[str]] = []
     for index, row in zip(shown.index, shown.to_dict("records"), strict=True):
@@ -206,5 +208,5 @@ def _show(
         if row.get("Recovered"):
             first[3] += " (recovered)"
         lines += [first, *details]
-    draw(("When (UTC)", "Entry", "Who", "What"), lines, right=(1,))
-    echo(count_summary(len(rows), "write", len(shown)))
+    draw(("When (UTC)", "Entry", "Who", "What") if has_heading else (), lines, right=(1,))
+    footer(count_summary(len(rows), "write", len(shown), "the newest"))

@@ -29,7 +29,7 @@ def show_disk_usage(source: str, by: str, json_: bool, limit: int | None) -> Non
     usage = disk_usage(directory)
     note(*usage.notes[:LARGEST])
     frame = {"disk": usage.parts, "log-type": usage.types, "log-object": usage.objects}[by]
-    show_frame(frame, json_, limit, columns="all")
+    show_frame(frame, json_, limit)
 
 
 def introduce_directory(source: str, with_summary: bool, limit: int | None) -> bool:
@@ -60,16 +60,16 @@ def introduce_directory(source: str, with_summary: bool, limit: int | None) -> b
 
 def _show_summary(usage: DiskUsage, limit: int | None) -> None:
     echo(f"The server's files use {size_text(usage.parts['Bytes'].sum())}:")
-    show_frame(usage.parts.drop(columns="Remedy"), False, 0, columns="all")
+    show_frame(usage.parts.drop(columns="Remedy"), False, 0)
     echo("", "To shrink them:")
     echo(*(f"  {part}: {remedy}" for part, remedy in usage.parts.loc[usage.parts["Share"] >= 0.01, "Remedy"].items()))
     if usage.types.empty:
         return
     rows = LARGEST if limit is None else limit
     echo("", "Log entries by type (--by log-type):")
-    show_frame(usage.types, False, rows, columns="all")
+    show_frame(usage.types, False, rows)
     echo("", "Log entries by object (--by log-object):")
-    show_frame(usage.objects, False, rows, columns="all")
+    show_frame(usage.objects, False, rows)
     deleted = usage.objects[usage.objects["Deleted"]].groupby(level="Table")["Share"].sum()
     for table, share in deleted[deleted >= 0.1].items():
         echo(f"{share:.0%} of these bytes belong to {table} that were deleted or purged since.")

@@ -13,8 +13,8 @@ from snapkit._internal.typed_times import moment_of
 from snapkit.cli.app import app
 from snapkit.cli.inputs import end_of, note_missing, opened_series, require_free
 from snapkit.cli.options import FILE, Identity, Json, Limit, Output, Overwrite, RaftLog, Tables, argument, option
-from snapkit.cli.output import cell, echo, note, print_result, width
-from snapkit.cli.tables import count_summary, draw, row_limit, show_frame, with_details
+from snapkit.cli.output import cell, echo, footer, is_screen, note, print_result, width
+from snapkit.cli.tables import count_summary, draw, show_frame, shown_events, with_details
 from snapkit.errors import SnapshotError, as_sentence, suggest
 
 if TYPE_CHECKING:
@@ -81,18 +81,19 @@ def timeline(
             series[0].records(name)  # raises if there is no such stored table
         only_actions = not (all_ or kind or json_ or output is not None)
         if only_actions and not any(filters):
-            _show_all_actions(series, row_limit(limit))
+            _show_all_actions(series, shown_events(limit))
             require_complete(series.log)
             return
-        events = _filtered_events(series, filters, only_actions, is_for_screen=output is None and not json_)
+        is_for_screen = output is None and not json_ and is_screen()
+        events = _filtered_events(series, filters, only_actions, is_for_screen=is_for_screen)
     if output is not None:
         _write(events.head(limit or len(events)), output, format_, overwrite, json_)
     elif json_:
         show_frame(events, True, limit)
     elif only_actions:
-        _show_actions(events, row_limit(limit))
+        _show_actions(events, shown_events(limit))
     else:
-        _show(events, row_limit(limit))
+        _show(events, shown_events(limit))
     require_complete(series.log)
 
 
@@ -154,39 +155,39 @@ def _write(events: pd.DataFrame, output: Path, fmt: str | None, overwrite: bool,
     print_result(json_, {"Path": str(output), "Events": len(events)}, f"{output}: {counted(len(events), 'event')}")
 
 
-def _show_all_actions(series: Series, limit: int) -> None:
+def _show_all_actions(series: Series, part: slice) -> None:
     """Print the actions without a DataFrame, because importing pandas takes longer than the rest."""
     from snapkit.analysis.actions import author_of
     from snapkit.analysis.actions.ledger import ledger
 
     actions = ledger(series)
-    shown = actions[: limit or None]
+    shown = actions[part]
     rows = []
     for action, when in zip(shown, series.times.describe(shown), strict=True):
-        rows.append((when, author_of(action, series.distinct_tokens), str(series.formatter().format(action))))
+        text = series.formatter().format(action)
+        rows.append((when, author_of(action, series.distinct_tokens), str(text) if is_screen() else text.one_line()))
     _draw_actions(rows, len(actions))
 
 
-def _show_actions(events: pd.DataFrame, limit: int) -> None:
+def _show_actions(events: pd.DataFrame, part: slice) -> None:
     import pandas as pd
 
     from snapkit.analysis.actions import time_text
 
     rows = []
-    for event in events[: limit or None].to_dict("records"):
+    for event in events.iloc[part].to_dict("records"):
         window = (None if pd.isna(event[name]) else event[name].value for name in ("TimeEarliest", "TimeLatest"))
         rows.append((time_text(*window), event["Author"], event["Description"]))
     _draw_actions(rows, len(events))
 
 
 def _draw_actions(rows: Sequence[tuple[str, str, str]], total: int) -> None:
-    if rows:
-        draw(("When (UTC)", "Token", "Action"), (line for row in rows for line in with_details(row, 2)))
-    echo(f"{count_summary(total, 'action', len(rows))}; --all includes system events")
+    draw(("When (UTC)", "Token", "Action"), (line for row in rows for line in with_details(row, 2)))
+    footer(f"{count_summary(total, 'action', len(rows), 'the newest')}; --all includes system events")
 
 
-def _show(events: pd.DataFrame, limit: int) -> None:
-    shown = events[: limit or None]
+def _show(events: pd.DataFrame, part: slice) -> None:
+    shown = events.iloc[part]
     narrow = sys.stdout.isatty() and width() < NARROW
     rows: list[list[str]] = []
     for event in shown.to_dict("records"):
@@ -200,7 +201,7 @@ def _show(events: pd.DataFrame, limit: int) -> None:
         else:
             rows += with_details((when, event["Kind"], what, index), 2)
     draw(("When (UTC)", "Kind", "What", "Index"), rows, right=(3,))
-    echo(count_summary(len(events), "event", len(shown)))
+    footer(count_summary(len(events), "event", len(shown), "the newest"))
 
 
 def _event_message(event: Mapping[Any, Any]) -> str:

@@ -74,7 +74,7 @@ def missing(kind: RecordType) -> Iterator[str]:
         yield "write_right: name the capability that people need to write it, such as `submit-job`"
     if kind.settable and not kind.api_path:
         yield "api_path: say where Nomad's API has one record"
-    shown = (*kind.key, *kind.columns, *kind.description, *kind.past_times, *kind.settable, *kind.belongs_to.values())
+    shown = (*kind.key, *kind.description, *kind.past_times, *kind.settable, *kind.belongs_to.values())
     for name in (*shown, *re.findall(r"{(\w+)", kind.label)):
         if name not in known:
             yield f"{kind.struct} has no field {name}"
