@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 
 import pandas as pd
 
@@ -11,6 +12,7 @@ from snapkit._internal.display.frames import TIME, typed_frame
 from snapkit._internal.progress import phase
 from snapkit.errors import RecordError
 from snapkit.snapshot import Snapshot
+from snapkit.snapshot.missing_names import column_hint
 
 
 def long_table(
@@ -35,6 +37,12 @@ def long_table(
     )
     origins = origins.loc[origins.index.repeat(list(map(len, frames)))].reset_index(drop=True)
     result = pd.concat([origins, rows], axis="columns")
+    result._column_hint = partial(_column_hint, table)  # type: ignore[attr-defined]
     if layout is None:
         return result
     return with_layout(result, ["Created", *keys, *layout.main], ["File", *layout.secondary], layout.hint)
+
+
+def _column_hint(table: str, name: str, loaded: Collection[str]) -> str:
+    """Return where to find a missing column, with a call that reads all backups."""
+    return column_hint(table, name, loaded).replace("snap.table(", "backups.table(")

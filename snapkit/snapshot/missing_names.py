@@ -46,6 +46,8 @@ def column_hint(table: str, name: str, loaded: Collection[str] = ()) -> str:
     if table == "variables" and re.match(r"(?i)(items?|values?)\b", name):
         return f"The items of variables are encrypted. {remedy('variable_items')}"
     if same_names(name, KEY_COLUMNS.get(table, ())[-1:]):
+        if "ID" in loaded:
+            return f"{DID_YOU_MEAN} ID?"
         return f"In the table {table}, that is ID, the index. Call reset_index() to make it a column."
     own = _fields_of(table)
     top, dot, rest = name.partition(".")

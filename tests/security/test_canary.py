@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import pandas as pd
 import pyarrow.parquet
 import pytest
 import typer.main
@@ -34,6 +35,7 @@ from snapkit._internal.raftlog.requests import REQUEST, REQUESTS
 from snapkit._internal.schema.types import LIST_NAMES, SECRETS, TYPES, Type, fields
 from snapkit.cli.app import app
 from snapkit.emulator.server import ServedCluster
+from snapkit.investigate.case import Case, mark_object
 from snapkit.snapshot.export import _DATABASES, _TABLE_FORMATS, export
 from tests import failing_jobs
 from tests.cli import run
@@ -346,6 +348,11 @@ def test_a_page_of_the_viewer(view: str, folder: Path, tmp_path: Path, monkeypat
 
     monkeypatch.chdir(folder)
     browser: Any = show(*["earlier.snap", "later.snap"][not view :], view=view)
+    check_browser(browser, view, tmp_path)
+
+
+def check_browser(browser: Any, view: str, tmp_path: Path) -> None:
+    """Check each row of a widget, and its details. Without a `view`, it is that of one snapshot."""
     for table in [""] if view else browser._counts:
         if table:
             browser.show(table)
@@ -366,6 +373,110 @@ def test_the_objects_in_a_notebook(folder: Path, tmp_path: Path) -> None:
             (tmp_path / "page.html").write_text(f"<!doctype html>{shown._repr_html_()}")
             check_file(tmp_path / "page.html")
             check(repr(shown), type(shown).__name__)
+
+
+# -- snapshots that were opened with reveal=True
+
+
+@pytest.fixture(scope="module")
+def revealed(folder: Path) -> Iterator[list[snapkit.Snapshot]]:
+    with (
+        snapkit.open(folder / "earlier.snap", reveal=True) as earlier,
+        snapkit.open(folder / "later.snap", reveal=True) as later,
+    ):
+        for table in later.tables.index:  # A cache must not pass these on.
+            later.table(table)
+        assert PASSWORD.search(str(later.jobs.Meta.tolist()))
+        yield [earlier, later]
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "later",
+        "later.search('zq', tables=['jobs', 'allocs', 'nodes', 'acl_tokens'])",
+        "later.keyring()",
+        "later.timeline(earlier)",
+        "snapkit.actions(earlier, later)",
+        "snapkit.cluster_overview(later)",
+        "snapkit.compare(earlier, later)",
+        "snapkit.compare(earlier, later).fields",
+        "snapkit.failures(later)",
+        "snapkit.health(later)[['Label', 'Why']]",
+        "snapkit.history(f'jobs/{job}', earlier, later)",
+        "snapkit.permissions(later)",
+        "snapkit.placements(later)",
+        "snapkit.rights(later)",
+        "snapkit.sizes(later)",
+        "snapkit.triage(earlier, later)",
+        "snapkit.who_did(later)",
+        "snapkit.why('', earlier, later)",
+        "snapkit.why(job, earlier, later)",
+    ],
+)
+def test_a_result_for_revealed_snapshots(
+    code: str, revealed: list[snapkit.Snapshot], known: dict[str, list[object]]
+) -> None:
+    earlier, later = revealed
+    result = eval(code, {"snapkit": snapkit, "earlier": earlier, "later": later, "job": known["JOB"][0]})
+    cells = ascii(snapkit.plain(result).to_dict()) if isinstance(result, pd.DataFrame) else ""
+    check_secrets(f"{result!r} {result._repr_html_()} {cells}", code)
+
+
+def test_the_files_from_a_revealed_snapshot(revealed: list[snapkit.Snapshot], tmp_path: Path) -> None:
+    later = revealed[-1]
+    export(later, tmp_path / "all", format="jsonl")
+    export(later, tmp_path / "all.sqlite")
+    case = Case(tmp_path / "case.jsonl")
+    for table in later.tables.index:
+        case.mark(mark_object(later, table, [table], 0))
+    case.add(later, "jobs", next(iter(later.records("jobs"))))
+    case.save(tmp_path / "case.html")
+    for path in tmp_path.rglob("*"):
+        if path.is_file():
+            check_secrets(path.read_bytes().decode("latin-1"), path.name)
+
+
+def test_the_report_on_revealed_backups(failed: Path) -> None:
+    with snapkit.Backups([failed / "earlier.snap", failed / "later.snap"], reveal=True) as backups:
+        assert quoted_secrets(backups.table("task_events").to_dict())
+        pages = [backups.handout().to_html(), snapkit.handout(backups).to_html(), backups.triage().to_html()]
+        frames = [backups.timeline, backups.search("zq"), snapkit.failures(backups[-1]), snapkit.health(backups[-1])]
+        texts = [*pages, snapkit.why("dump", backups).to_text(), *(frame.to_dict() for frame in frames)]
+    assert quoted_secrets(texts) == set()
+
+
+def test_the_copy_of_a_revealed_snapshot(failed: Path, tmp_path: Path) -> None:
+    states = []
+    for reveal in (False, True):
+        with snapkit.open(failed / "later.snap", reveal=reveal) as snap:
+            snapkit.redact_snapshot(snap, tmp_path / f"{reveal}.snap", key="a fixed key of 16")
+        with snapkit.open(tmp_path / f"{reveal}.snap") as copy:
+            states.append(b"".join(copy.chunks()))
+    assert states[0] == states[1]
+    assert quoted_secrets(states[1]) == set()
+
+
+def test_the_pages_that_serve_revealed_backups(failed: Path) -> None:
+    with (
+        snapkit.Backups([failed / "earlier.snap", failed / "later.snap"], reveal=True) as backups,
+        snapkit.serve(backups) as served,
+    ):
+        client = snapkit.Client(served.address, token=served.token)
+        pages = [client.get("/v1/at/", **query).value for query in ({}, {"triage": ""})]
+        assert all(pages)
+        assert quoted_secrets([repr(served), *pages]) == set()
+        with pytest.raises(snapkit.SnapshotError, match="403"):
+            snapkit.Client(served.address, token="").get("/v1/job/dump")
+
+
+@pytest.mark.parametrize("view", ["", "changes"])
+def test_a_browser_of_revealed_snapshots(
+    view: str, revealed: list[snapkit.Snapshot], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pytest.importorskip("anywidget")
+    monkeypatch.chdir(tmp_path)
+    check_browser(snapkit.browse(*revealed[not view :]), view, tmp_path)
 
 
 # -- the task events of real jobs that failed

@@ -176,3 +176,13 @@ def test_durations_without_an_end_are_reported(snap):
         deployments.ModifyTime - deployments.CreateTime
     changes = eval(re.search(r"snap\..*\)", str(warned[0].message))[0], {"snap": snap})
     assert pd.notna(changes.TimeLatest).any()
+
+
+def test_a_wrong_table_leads_to_the_flat_tables(snap):
+    assert {"tasks", "job_references", "ports"} <= set(re.findall(r"\w+", error_text(snap.table, "images")))
+
+
+def test_a_name_in_several_namespaces_leads_to_their_keys():
+    jobs = [{"Namespace": namespace, "ID": "web"} for namespace in "abcd"]
+    with snapkit.open(samples.archive({"jobs": jobs})) as snapshot:
+        assert "a/web, b/web, c/web, d/web" in error_text(snapshot.find, "jobs", "web").replace(" and", ",")

@@ -22,8 +22,10 @@ from snapkit._internal.display.frame_cells import (
     both_ends,
     empty_caption,
     line_width,
+    mask_caption,
     narrowed,
     size_caption,
+    whole_numbers,
 )
 from snapkit._internal.display.frame_layout import display_order, layout_of, main_columns
 from snapkit._internal.display.html import escaped, without_math
@@ -78,6 +80,8 @@ def to_html(frame: pd.DataFrame) -> str | None:
         caption.append(size_caption(frame))
     if layout is not None and layout.hint:
         caption.append(layout.hint)
+    if about_masks := mask_caption(frame, table):
+        caption.append(about_masks)
     text = escaped(" ".join(caption))
     if '<span class="sk-value">' in table:
         style += _SHORTENING
@@ -96,7 +100,7 @@ def _pandas_html(frame: pd.DataFrame) -> str | None:
     options: list[Any] = ["display.show_dimensions", False, "display.max_columns", _max_columns()]
     if pd.get_option("display.max_colwidth") == PANDAS_LENGTH:
         options += ["display.max_colwidth", MAX_LENGTH if len(frame.columns) > 2 else MAX_PROSE_LENGTH]
-    with pd.option_context(*options):
+    with pd.option_context(*options), whole_numbers(frame):
         html: str | None = frame._repr_html_()  # type: ignore[operator]
     return html
 

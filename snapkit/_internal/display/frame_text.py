@@ -23,8 +23,10 @@ from snapkit._internal.display.frame_cells import (
     column_names,
     empty_caption,
     line_width,
+    mask_caption,
     narrowed,
     size_caption,
+    whole_numbers,
 )
 from snapkit._internal.display.frame_layout import Layout, display_order, layout_of, main_columns
 from snapkit._internal.display.html import plain_line
@@ -60,15 +62,39 @@ class _Column:
 
 
 def to_text(frame: pd.DataFrame) -> str:
-    """Return a frame as text. For the user's own selection of columns, that is the text of pandas."""
+    """Return a frame as text. For the user's own selection of columns, pandas lays it out."""
     if len(frame) == 0:
         return textwrap.fill(empty_caption(frame), _available_width())
     layout = layout_of(frame)
-    if layout is None:
-        return repr(pd.DataFrame(frame))
-    if not _has_default_options():
-        return repr(pd.DataFrame(frame)[display_order(frame, layout)])
-    return _fitted_table(frame, layout, _available_width())
+    with whole_numbers(frame):
+        if layout is None:
+            text = _pandas_text(pd.DataFrame(frame))
+        elif _has_default_options():
+            text = _fitted_table(frame, layout, _available_width())
+        else:
+            text = _pandas_text(pd.DataFrame(frame)[display_order(frame, layout)])
+    return _with_mask_caption(frame, text)
+
+
+def series_text(column: pd.Series[Any]) -> str:
+    """Return a Series as text."""
+    with whole_numbers(pd.DataFrame(column)):
+        return _with_mask_caption(column, _pandas_text(pd.Series(column)))
+
+
+def _pandas_text(values: pd.DataFrame | pd.Series[Any]) -> str:
+    """Return the text of pandas, which by default would cut an image, and hide columns in a terminal."""
+    length, count = pd.get_option("display.max_colwidth"), pd.get_option("display.max_columns")
+    options: list[Any] = ["display.max_colwidth", MAX_LENGTH if length == PANDAS_LENGTH else length]
+    if count == 0 and values.ndim == 2 and values.shape[-1] <= PANDAS_COLUMNS:
+        options += ["display.max_columns", PANDAS_COLUMNS, "display.width", _available_width()]
+    with pd.option_context(*options):
+        return repr(values)
+
+
+def _with_mask_caption(values: pd.DataFrame | pd.Series[Any], text: str) -> str:
+    caption = mask_caption(values, text)
+    return f"{text}\n{caption}" if caption else text
 
 
 def _has_default_options() -> bool:

@@ -13,6 +13,8 @@ import pandas as pd
 from snapkit._internal import source_notes
 from snapkit._internal.display.frame_layout import layout_of
 from snapkit._internal.display.id_filters import ID_COLUMNS, equality_mistake, pattern_mistake
+from snapkit._internal.display.masked import is_real_str
+from snapkit._internal.display.nested_fields import LoadingLoc, lacks_field
 from snapkit._internal.display.similar_names import longer_names, same_names, shorter_names
 from snapkit.errors import DID_YOU_MEAN, SnapshotError, did_you_mean
 
@@ -21,8 +23,11 @@ _MISSING_TIMES = (
     "For the last change of each deployment, use TimeEarliest and TimeLatest of "
     "snap.timeline().query(\"Kind == 'deployment.changed'\")."
 )
+_NOT_LOADED = (
+    "A table loads it by itself only while a variable holds the open snapshot, and none of its columns was changed "
+    "or left out."
+)
 _TextMethods: Any = pd.Series.str  # type: ignore[call-overload]
-_Loc: Any = type(pd.DataFrame().loc)
 
 
 def has_ids(column: Any) -> bool:
@@ -110,6 +115,8 @@ class FrameGuesses:
 
     __getitem__ = _explaining("__getitem__")
     drop_duplicates = _explaining("drop_duplicates")
+    dropna = _explaining("dropna")
+    explode = _explaining("explode")
     groupby = _explaining("groupby")
     pivot_table = _explaining("pivot_table")
     set_index = _explaining("set_index")
@@ -157,7 +164,7 @@ class FrameGuesses:
         return _Plot(self)
 
 
-class _ExplainingLoc(_Loc):  # type: ignore[misc]
+class _ExplainingLoc(LoadingLoc):
     def __getitem__(self, key: Any) -> Any:
         try:
             return super().__getitem__(key)
@@ -182,7 +189,7 @@ class _Plot(pd.plotting.PlotAccessor):
 
 
 def _text_labels(labels: Iterable[Any]) -> list[str]:
-    return [label for label in labels if isinstance(label, str)]
+    return [label for label in labels if is_real_str(label)]
 
 
 def _add_column_hints(error: Exception, frame: Any, arguments: Iterable[Any]) -> None:
@@ -202,7 +209,8 @@ def _column_hint(frame: Any, name: str) -> str:
     if in_index := same_names(name, levels):
         return f"{in_index[0]} is in the index. Call reset_index() to make it a column."
     if frame._column_hint is not None:
-        return str(frame._column_hint(name, columns))
+        hint = str(frame._column_hint(name, columns))
+        return f"{hint} {_NOT_LOADED}" if lacks_field(frame, name) else hint
     if similar := same_names(name, columns) or longer_names(name, columns) or shorter_names(name, columns):
         return f"{DID_YOU_MEAN} {', '.join(similar)}?"
     return did_you_mean(name, columns) or f"The columns are {', '.join(columns[:30])}."

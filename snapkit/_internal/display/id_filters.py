@@ -9,6 +9,7 @@ import re
 from collections.abc import Hashable, Iterable
 from typing import Any
 
+from snapkit._internal.display.masked import Masked
 from snapkit._internal.remedies import remedy
 
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
@@ -31,7 +32,7 @@ _NO_ID = ("", "anonymous")  # what such a column has instead of an ID
 
 def equality_mistake(column: Hashable, cells: Iterable[Any], values: Iterable[Any]) -> str:
     """Return why one of the values can equal no cell of a column, and what works instead. Otherwise ""."""
-    texts = [value for value in values if isinstance(value, str) and value not in _NO_ID]
+    texts = [value for value in values if _is_text(value) and value not in _NO_ID]
     others = [text for text in texts if not _UUID.fullmatch(text)]
     if column not in ID_COLUMNS or not (others or column == "Token"):
         return ""
@@ -51,7 +52,7 @@ def equality_mistake(column: Hashable, cells: Iterable[Any], values: Iterable[An
 
 def pattern_mistake(column: Hashable, cells: Iterable[Any], patterns: Iterable[Any]) -> str:
     """Return the same as `equality_mistake()`, for prefixes or regular expressions that have matched no cell."""
-    parts = [part.strip("^$()") for each in patterns if isinstance(each, str) for part in each.split("|")]
+    parts = [part.strip("^$()") for each in patterns if _is_text(each) for part in each.split("|")]
     if column not in _NAME_ADVICE or not any(map(_is_like_name, parts)):
         return ""
     present = _texts_of(cells)
@@ -66,6 +67,10 @@ def _is_like_name(pattern: str) -> bool:
 
 def _name_mistake(column: str) -> str:
     return f"{column} has IDs, and no names. {_NAME_ADVICE[column]}"
+
+
+def _is_text(value: object) -> bool:
+    return isinstance(value, str) and not isinstance(value, Masked)
 
 
 def _texts_of(cells: Iterable[Any]) -> set[str]:

@@ -1,6 +1,7 @@
 """The promise of the manual: wherever a mask is, an expression gives the answer of the real values, or an error."""
 
 import copy
+import io
 import json
 import pickle
 import random
@@ -48,6 +49,8 @@ COLUMNS = """
     pd.json_normalize(list(groups(reveal).explode()), 'Tasks')['Env.RACK']
     pd.DataFrame([task['Env'] for task in tasks(reveal)]).RACK
     pd.Series([value for task in tasks(reveal) for name, value in task['Env'].items()])
+    pd.json_normalize(list(snapshot().objects('jobs', reveal=reveal)))['Meta.rack']
+    pd.json_normalize(snapshot().get('jobs', 'n', 'job0', reveal=reveal)['TaskGroups'], 'Tasks')['Env.RACK']
     changes(reveal).fields.After
     changes(reveal).get('jobs', 'n', 'job0').After
 """
@@ -180,7 +183,7 @@ def test_a_value_gives_the_right_answer_or_an_error(cell):
     "code", ["s.str.contains('west', na=False)", "s.str[:4]", "s.str.normalize('NFC')", "s.str.extract('(w)')"]
 )
 def test_pandas_does_not_skip_a_mask_in_its_own_column(code):
-    """This depends on what pandas looks for in the message of an error, and on the names of its modules."""
+    """This depends on what pandas looks for in the message of an error."""
     column = pd.Series([task["Env"].get("RACK") for task in tasks(False)])
     with pytest.raises(TypeError, match="reveal=True"):
         eval(code, {"s": column})
@@ -196,6 +199,45 @@ def test_blocks_and_objects_are_json_with_masks(indent):
     env = snapshot().table("tasks", ["Env"]).Env.iloc[0]
     assert re.fullmatch(r"masked:\w+", json.loads(json.dumps(env, indent=indent))["RACK"])
     assert "west" not in json.dumps(job, indent=indent)
+
+
+@pytest.mark.runs("always")
+def test_a_frame_from_objects_filters_by_the_real_values():
+    racks = pd.json_normalize(list(snapshot().objects("jobs")))["Meta.rack"]
+    assert ((racks == "west-3").sum(), (racks != "west-3").sum()) == (3, 5)
+    with pytest.raises(TypeError, match="reveal=True"):
+        racks.str.contains("west")
+
+
+@pytest.mark.runs("always")
+def test_a_loop_that_tests_for_str_finds_the_real_values():
+    for envs in (snapshot().tasks.Env, [job["Meta"] or {} for job in snapshot().objects("jobs")]):
+        assert sum(isinstance(value, str) and "west" in value for env in envs for value in env.values()) == 4
+
+
+@pytest.mark.runs("always")
+@pytest.mark.parametrize("indent", [None, 2])
+def test_json_writes_a_single_mask_with_its_default(indent):
+    token = next(snapshot().objects("acl_tokens"))
+    for value in (token["SecretID"], {**token}, snapshot().acl_tokens.to_dict("records")):
+        json.dump(value, file := io.StringIO(), indent=indent, default=str)
+        assert file.getvalue() == json.dumps(value, indent=indent, default=str)
+        assert str(token["SecretID"]) in file.getvalue()
+        with pytest.raises(TypeError, match="reveal=True"):
+            json.dumps(value, indent=indent)
+
+
+def test_a_test_of_missing_text_is_false_as_without_masks():
+    for reveal in (False, True):
+        frame = snapshot().table("tasks", reveal=reveal)
+        assert frame[frame.Command.str.contains("west")].index.tolist() == [0, 3, 6, 7]
+
+
+def test_a_column_of_ids_compares_with_masks():
+    with snapkit.open(LARGER) as snap:
+        secrets = snap.nodes.SecretID.tolist()
+        assert not snap.allocs.NodeID.isin(secrets).any()
+        assert not (snap.allocs.NodeID == secrets[0]).any()
 
 
 def test_the_changes_of_an_action_know_their_real_values():
