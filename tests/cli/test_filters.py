@@ -87,7 +87,7 @@ def test_a_folder_has_snapshots_under_any_name(tmp_path):
     (tmp_path / "notes.txt").write_text("all fine")
     os.mkfifo(tmp_path / "pipe.snap")
     ran = run("inspect", tmp_path)
-    assert "FRIDAY.SNAP is the newest of 4 snapshots" in ran.err
+    assert f"Using the newest of 4 backups: {tmp_path / 'FRIDAY.SNAP'}" in ran.err
 
 
 def test_the_command_for_a_damaged_snapshot_in_a_folder_names_the_file(tmp_path):

@@ -79,7 +79,7 @@ def test_a_verdict_on_more_than_a_snapshot_says_what_it_covers(source):
 
 def test_the_older_originals_do_not_fail_a_clean_copy():
     ran = run("redact", "--check", "share", "--original", FRIDAY.parent)
-    assert (ran.status, "Not read: " in ran.err) == (0, True)
+    assert (ran.status, "Using the newest of " in ran.err) == (0, True)
 
 
 def test_a_bucket_is_checked_with_its_subdirectories(clean):

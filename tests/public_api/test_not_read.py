@@ -1,5 +1,7 @@
 """An answer has read all that it was given, or ends with "Not read:", and following that note reads the rest.
 
+The exception is a command for one snapshot, which says in one line that it has read the newest backup of a directory.
+
 A new command, function or form of input is one line in `COMMANDS`, `FUNCTIONS` or `FORMS`. What was read is observed
 where a state or a Raft log is parsed, so the law does not trust the output.
 """
@@ -174,6 +176,11 @@ def unread(notes):
     return [note for note in notes if note.startswith("Not read: ")]
 
 
+def chosen_from(notes):
+    """Return the number of backups in each note on the newest one."""
+    return [int(found[1]) for note in notes if (found := re.match(r"Using the newest of (\d+) backups: ", note))]
+
+
 def follow(note, call, form):
     """Do what a note says, and return the new notes."""
     if found := re.search(r"`(?:--log |log=)(.*)`", note):
@@ -199,7 +206,10 @@ def check_law(call, form_name, parsed, uses_log):
     if notes is None:  # A refusal claims nothing, but every call takes a plain directory.
         assert form_name not in ("directory", "subdirectory", "unpacked", "bucket")
     elif parts <= parsed:
-        assert unread(notes) == []
+        assert unread(notes) == chosen_from(notes) == []
+    elif chosen_from(notes) and not unread(notes):
+        assert chosen_from(notes[-1:]) == [len(parts)]
+        assert parsed == {max(parts)}
     else:
         assert unread(notes[-1:])
         for note in unread(notes):
@@ -323,7 +333,7 @@ def test_an_open_log_counts_as_read():
 def test_the_note_precedes_an_error_that_rests_on_a_part():
     days("d/1.snap", "d/2.snap", "d/3.snap")
     *_, note, error = run("show", "d", "jobs", "default/metrics-agent").err.splitlines()
-    assert note.startswith("snapkit: note: Not read: d/1.snap, d/2.snap. ")
+    assert note == "snapkit: note: Using the newest of 3 backups: d/3.snap"
     assert "metrics-agent" in error
 
 
