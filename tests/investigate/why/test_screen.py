@@ -65,3 +65,13 @@ def test_the_history_is_shown_if_it_adds_a_fact(states, last_worked, first_faile
     moments = {day: Moment(f"{day}.snap", time, state, "") for day, state in enumerate(states.split())}
     rows = history_rows(list(moments.values()), moments.get(last_worked), moments.get(first_failed), "")
     assert [label for label, _ in rows] == labels
+
+
+def test_the_history_has_times_in_place_of_file_names():
+    states = ["absent", "failed", "failed", "failed", "healthy"]
+    moments = [Moment("x.snap", datetime(2026, 1, day, tzinfo=UTC), state, "") for day, state in enumerate(states, 1)]
+    assert dict(history_rows(moments, moments[-1], None, ""))["History"] == [
+        "not registered in the snapshot of 2026-01-01 00:00:00 UTC",
+        "failed in 3 snapshots, 2026-01-02 00:00:00 to 2026-01-04 00:00:00 UTC",
+        "healthy in the snapshot of 2026-01-05 00:00:00 UTC",
+    ]
