@@ -17,9 +17,6 @@ from snapkit.findings import by_kind
 from snapkit.restore.clients.job_watch_result import OperatorStep
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.result import Outcome, findings_to_read, screen_of, write_commands
-from snapkit.restore.screens.outcome_screen import without_repeats
-
-MAX_LINES = 20  # findings of one check in an outcome
 
 
 def show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> None:
@@ -68,14 +65,10 @@ def _outcome_lines(outcome: Outcome) -> Iterator[str]:
 
 
 def _finding_lines(outcome: Outcome) -> Iterator[str]:
-
     for of_one_check in by_kind(findings_to_read(outcome)):
-        findings = without_repeats(of_one_check)
-        for finding in findings[:MAX_LINES]:
+        for finding in of_one_check:
             # The list follows, so it needs no pointer in each line.
             yield str(replace(finding, advice="") if finding.advice == FOLLOW_STEPS else finding)
-        if others := findings[MAX_LINES:]:
-            yield f"{others[0].severity}: {others[0].check}: {len(others):,} more. The journal and --json have all."
 
 
 def _to_json(outcome: Outcome) -> dict[str, Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -21,8 +22,8 @@ from snapkit.restore.planning.job_effect_types import (
 )
 from snapkit.restore.planning.object_effects import VOLUME_MESSAGES
 
-MAX_ROWS = 25  # Above this, jobs with the same consequences share a row.
-MAX_NAMES = 3  # in a cell
+MAX_ROWS = 25  # Above this, jobs with the same consequences share a row on a screen.
+MAX_NAMES = 3  # in a cell on a screen
 _CSI_NOTE = f"An allocation that has ended can still claim the CSI volume. If the job stays down, see {STAYS_DOWN}"
 _UNPLACED_NOTE = "In the restored state, the job should run, but has no allocation. Nomad may place one."
 _MISSING_NODE_NOTE = (
@@ -57,6 +58,10 @@ class JobTable:
     rows: Sequence[Sequence[str]]
     footnotes: Sequence[str]
     is_folded: bool
+
+    @property
+    def is_large(self) -> bool:
+        return self.is_folded or len(self.rows) > MAX_ROWS
 
 
 class _Phrase(NamedTuple):
@@ -103,21 +108,27 @@ def job_table(
     jobs: Sequence[JobEffect],
     *,
     every_job: bool = False,
+    whole: bool = False,
     restart_lost: bool = False,
     has_new_servers: bool = False,
     raise_index: bool = False,
 ) -> JobTable:
-    """Return the table. With `every_job`, no jobs share a row, and those that keep running have one too."""
+    """Return the table.
+
+    With `whole`, no jobs share a row, and a cell has all its names. `every_job` also adds the jobs that keep running.
+    """
+    whole = whole or every_job
+    most = sys.maxsize if whole else MAX_NAMES
     names = job_names(jobs)
     shown = sorted((job for job in jobs if job.is_affected or (every_job and job.running)), key=_urgency_sort_key)
     footnotes = _Footnotes(restart_lost=restart_lost, has_new_servers=has_new_servers)
-    if len(shown) > MAX_ROWS and not every_job:
+    if len(shown) > MAX_ROWS and not whole:
         rows = list(_shared_rows(shown, names, footnotes, raise_index))
         return JobTable(("", "Jobs", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=True)
     rows = []
     for job in shown:
-        effects = footnotes.cell(list(_effect_phrases(job, raise_index)))
-        data = footnotes.cell([*_disk_phrases([job]), *_other_data(job)])
+        effects = footnotes.cell(list(_effect_phrases(job, raise_index, most)))
+        data = footnotes.cell([*_disk_phrases([job], most), *_other_data(job, most)])
         rows.append((_mark(job), names[job.key], _state_now_text(job), _state_after_text(job), effects, data))
     return JobTable(("", "Job", "Now", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=False)
 
@@ -211,7 +222,7 @@ def _format_allocations(allocations: Allocations, job: JobEffect) -> str:
     return f"{allocations.count:,} x {versions}"
 
 
-def _effect_phrases(job: JobEffect, raise_index: bool) -> Iterator[_Phrase]:
+def _effect_phrases(job: JobEffect, raise_index: bool, most: int = MAX_NAMES) -> Iterator[_Phrase]:
     """Yield what happens to the tasks of a job. Each phrase can be read without the others."""
     if job.starts_again and job.after == "down":
         yield _Phrase("MAY START AGAIN", footnote=_UNPLACED_NOTE)
@@ -223,7 +234,7 @@ def _effect_phrases(job: JobEffect, raise_index: bool) -> Iterator[_Phrase]:
         yield _Phrase("LAUNCHES AGAIN")
     if job.disconnected:
         text = "MAY KEEP RUNNING" if job.ends else "MAY RUN TWICE"
-        yield _Phrase(f"{text} on {listed(job.disconnected.nodes, MAX_NAMES)}", text, f"{DISCONNECTED}.")
+        yield _Phrase(f"{text} on {listed(job.disconnected.nodes, most)}", text, f"{DISCONNECTED}.")
 
     without_node = _without_node(job)
     if job.ends:
@@ -240,17 +251,17 @@ def _effect_phrases(job: JobEffect, raise_index: bool) -> Iterator[_Phrase]:
     if job.now == job.after == "idle" and job.definition == "changes":
         yield _Phrase("definition is reverted")
     if job.on_lost_nodes and not without_node:
-        yield _on_missing_nodes(job)
+        yield _on_missing_nodes(job, most)
     if job.deployment:
         state = "unfinished" if job.deployment.status == "running" else job.deployment.status
         yield _Phrase(f"gets its {state} deployment back")
 
 
-def _on_missing_nodes(job: JobEffect) -> _Phrase:
+def _on_missing_nodes(job: JobEffect, most: int) -> _Phrase:
     lost = job.on_lost_nodes
     extent = "down" if lost.count >= job.restored.count else "partly down"
     nodes = "node" if len(lost.nodes) == 1 else "nodes"
-    text = f"{extent} on missing {nodes} {listed(lost.nodes, MAX_NAMES)}"
+    text = f"{extent} on missing {nodes} {listed(lost.nodes, most)}"
     return _Phrase(text, f"{extent} on missing nodes", _MISSING_NODE_NOTE)
 
 
@@ -330,12 +341,12 @@ def _downtime_on_new_servers(job: JobEffect, raise_index: bool) -> Iterator[_Phr
         yield _Phrase("may stay down", footnote=_CSI_NOTE)
 
 
-def _disk_phrases(jobs: Sequence[JobEffect]) -> Iterator[_Phrase]:
+def _disk_phrases(jobs: Sequence[JobEffect], most: int = MAX_NAMES) -> Iterator[_Phrase]:
     if deleted := sum(len(job.unsaved_disks) for job in jobs):
         text = f"DELETED: {_sticky_disks(deleted)}"
         if len(jobs) == 1:
             nodes = sorted({disk.node for disk in jobs[0].unsaved_disks})
-            text += f" on {listed(nodes, MAX_NAMES)}"
+            text += f" on {listed(nodes, most)}"
         yield _Phrase(text)
     states = Counter(disk.save for job in jobs for disk in job.disks)
     if states["saved"]:
@@ -350,7 +361,7 @@ def _sticky_disks(count: int) -> str:
     return "sticky disk" if count == 1 else counted(count, "sticky disk")
 
 
-def _other_data(job: JobEffect) -> list[_Phrase]:
+def _other_data(job: JobEffect, most: int = MAX_NAMES) -> list[_Phrase]:
     phrases = []
     if job.may_lack_disk:
         phrases.append(_Phrase("sticky disk may be gone already"))
@@ -360,7 +371,7 @@ def _other_data(job: JobEffect) -> list[_Phrase]:
     if job.csi_claims:
         named = {volume.name for volume in job.volumes}
         if claimed := [name for name in job.csi_claims.volumes if name not in named]:
-            phrases.append(_Phrase(f"CSI volume {listed(claimed, MAX_NAMES)}: stale claim", "stale CSI claim"))
+            phrases.append(_Phrase(f"CSI volume {listed(claimed, most)}: stale claim", "stale CSI claim"))
     if loses_logs(job) and not (phrases or job.disks or job.possible_disks):
         phrases.append(_Phrase("logs"))
     if is_purged(job):
