@@ -44,7 +44,7 @@ FIELDS = {
         "RescheduleTracker", "ModifyTime", "ModifyIndex", "CreateIndex",
     ),
     "evals": ("Namespace", "JobID", "Status", "Type", "ModifyTime", "ModifyIndex"),
-    "deployments": ("Status", "ModifyTime", "ModifyIndex"),
+    "deployments": ("Status", "CreateTime", "ModifyTime", "ModifyIndex"),
     "nodes": ("Status", "StatusUpdatedAt", "ModifyIndex"),
     "services": ("AllocID",),
     "acl_tokens": ("ExpirationTime", "CreateTime", "CreateIndex"),
@@ -210,12 +210,13 @@ class _Collector:
     def _deployments_due(self, allocs_due: Mapping[str, int]) -> list[int]:
         """Return when each deployment is due (Nomad's deploymentGC)."""
         blocked, threshold = self._blocked_until("DeploymentID", allocs_due), self._thresholds.deployment_gc_threshold
-        return [
-            max(self._modify_time(deployment) + threshold, blocked[text_field(deployment["ID"])])
-            if text_field(deployment["Status"]) not in ACTIVE_DEPLOYMENT
-            else NEVER
-            for deployment in self._rows["deployments"]
-        ]
+        due = []
+        for deployment in self._rows["deployments"]:
+            # Some writes of Nomad set ModifyTime to 0. Such a deployment is old enough from its creation on.
+            old_enough = max(self._modify_time(deployment) + threshold, number_field(deployment["CreateTime"]) or 0)
+            is_active = text_field(deployment["Status"]) in ACTIVE_DEPLOYMENT
+            due.append(NEVER if is_active else max(old_enough, blocked[text_field(deployment["ID"])]))
+        return due
 
     def _nodes_due(self, allocs_due: Mapping[str, int]) -> list[int]:
         """Return when each node is due (Nomad's nodeGC)."""

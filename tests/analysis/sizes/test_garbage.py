@@ -252,6 +252,11 @@ def test_a_deployment_is_removed_when_it_and_its_allocations_are_over(
     assert dues(snap) == ({} if hours is None else {("deployments", "d"): ("deployment", hours)})
 
 
+def test_a_deployment_without_a_modify_time_is_due_from_its_creation(open_: Open) -> None:
+    deployment = {"ID": "d", "Status": "successful", "CreateTime": START, "ModifyTime": 0}
+    assert dues(open_(samples.archive({"deployments": [deployment]}))) == {("deployments", "d"): ("deployment", 0)}
+
+
 @pytest.mark.parametrize(
     ("status", "client", "hours"),
     [("down", "complete", 24), ("down", "running", None), ("ready", "complete", None), ("disconnected", "lost", None)],
