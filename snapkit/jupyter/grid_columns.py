@@ -244,6 +244,7 @@ class Term(NamedTuple):
     is_quoted: bool = False
 
 
+_NULLS = ("null", "None")
 _SEARCH_INSTEAD = {"=": "~", "==": "~", "!=": "!~"}
 _TERM = re.compile(rf"""(?:({FIELD})\s*(!=|!~|<=|>=|==|[=<>~])\s*)?(?:"((?:[^"]|"")*)"|'([^']*)'|(\S+))""")
 
@@ -299,7 +300,7 @@ def _value_of(term: Term, kind: str) -> Any:
     """Return the value of a term, with the type that a condition needs for a column of this kind."""
     if "~" in term.sign:
         return term.text
-    if term.text == "null" and not term.is_quoted:
+    if term.text in _NULLS and not term.is_quoted:
         return None
     if kind == "time":
         return term.text.upper()
@@ -319,7 +320,7 @@ def filter_for(values: Mapping[str, Any]) -> str:
 def quoted(value: Any) -> str:
     """Return a value for a filter, quoted if necessary."""
     text = str(value).replace('"', '""')
-    if re.fullmatch(r"""[^\s"'=][^\s"]*""", text) and text != "null":
+    if re.fullmatch(r"""[^\s"'=][^\s"]*""", text) and text not in _NULLS:
         return text
     return f'"{text}"'
 

@@ -72,6 +72,7 @@ CASES = [
     ("acl_tokens", "'ops' in Policies", "Policies", "wt"),
     ("acl_tokens", "Policies~^shop", "Policies", "tsyu"),
     ("acl_tokens", "Policies=null", "", "vz"),
+    ("acl_tokens", "Policies=None", "", "vz"),
     ("nodes", "Meta!=null Meta.rack=rack-east", "", "twz"),
     ("nodes", "Meta!=null", "Meta", "suwytvxz"),
     ("nodes", "Meta!=null Meta.rack~east", "", "twz"),
