@@ -30,6 +30,12 @@ def evidence(tmp_path, monkeypatch):
         ("search -f iocs.txt a.snap", "snapkit.Backups"),
         ("search a.snap iocs.txt", "snapkit.Backups"),
         ("export a.snap out --redact", "`snapkit redact`"),
+        ("sanitize a.snap b.snap", "`snapkit redact a.snap b.snap`"),
+        ("diff a.snap a.snap --job web", "`snapkit history jobs/"),
+        ("show a.snap jobs --format csv", "`snapkit export "),
+        ("prune backups", "`snapkit fleet check DIR --keep "),
+        ("fleet prune backups", "`snapkit fleet check DIR --keep "),
+        ("save --keep 7", "`snapkit fleet check DIR --keep "),
         ("hash a.snap", "`snapkit verify --evidence LOG a.snap`"),
         ("search raft.db stratum", "`--log`"),
         ("timeline raft.db.xz", "Unpack a Raft log first"),
@@ -37,6 +43,15 @@ def evidence(tmp_path, monkeypatch):
 )
 def test_a_command_names_the_next_step(typed, hint):
     assert hint in run(*typed.split()).err
+
+
+def test_the_advice_of_growth_chart_makes_its_input():
+    shutil.copytree(DATA / "nightly/intrusion", "backups")
+    with pytest.raises(snapkit.SnapshotError) as refusal:
+        snapkit.growth_chart("backups")
+    sizes = eval(refusal.value.advice.split("`")[1])
+    assert len(sizes) == 5
+    assert "allocs" in snapkit.growth_chart(sizes).to_frame()
 
 
 def test_python_names_backups_for_a_directory_and_for_a_list():

@@ -36,6 +36,8 @@ def export(
 ) -> None:
     """Write tables to CSV, JSON Lines, Parquet, SQLite or DuckDB.
 
+    Times in CSV are in UTC.
+
     With --archive, it converts a Raft snapshot directory or a server's data directory to a restorable snapshot.
     """
     from snapkit.snapshot.export import export as export_tables

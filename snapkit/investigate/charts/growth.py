@@ -22,7 +22,10 @@ HEIGHT = 260  # pixels of the plot
 LABEL_HEIGHT = 17
 MAX_LABELS = 15  # as many as fit beside the plot
 MAX_DOTS = 15  # on a line. With more points and no gap, it has none
-_ADVICE = "Pass a DataFrame with times as its index, and a column of numbers for each line."
+_ADVICE = (
+    "Pass a DataFrame with times as its index, and a column of numbers for each line, such as "
+    '`snapkit.Catalog("backups").sizes().pivot_table("Size", index="Created", columns="Name")`.'
+)
 
 
 class Curve(NamedTuple):
