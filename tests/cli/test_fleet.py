@@ -137,7 +137,7 @@ def test_history_when_and_sql_answer_questions(store: Path, tmp_path: Path) -> N
     assert "batch/encode " in growth
     assert "/dispatch-" not in growth, "runs count for their job"
     assert chart.read_bytes().startswith(b"<?xml")
-    query = "SELECT Name, count(*) AS n FROM acl_policies GROUP BY 1"
+    query = "SELECT Name, count(File) AS n FROM acl_policies GROUP BY 1"
     assert {row["Name"]: row["n"] for row in rows("sql", PATTERN, query, "--store", store)}["anonymous"] == 5
 
 
