@@ -102,7 +102,7 @@ def show_rows(
         shown, remarks = _show_on_screen(columns, keys, named, names if main is None else main, is_data)
         footer(". ".join([count_summary(total or len(values), "row", len(values)), *remarks]))
         for label, is_empty in ((f"More columns, {others}", False), ("Empty columns", True)):
-            if hidden := [each.name for each in columns if each not in shown and each.is_empty == is_empty]:
+            if hidden := [cell(each.name) for each in columns if each not in shown and each.is_empty == is_empty]:
                 footer(f"{label}: {', '.join(hidden)}")
         columns = shown
     return [column.name for column in columns if any("masked:" in text for text in column.cells)]

@@ -46,10 +46,37 @@ def test_json_has_all_rows_and_columns_of_a_table(archive: str, table: str, open
     frame = opened(archive)[table]
     rows = shown(path_of(archive), table)
     assert len(rows) == len(frame)
-    names = [*(n for n in frame.index.names if n), *frame.columns]
-    if table == "scheduler_config":
-        names.append("PreemptionConfig")
-    assert all(list(row) == names for row in rows)
+    assert all(list(row) == opened(archive).columns(table) for row in rows)
+    assert all({*filter(None, frame.index.names), *frame.columns} <= row.keys() for row in rows)
+
+
+@pytest.mark.runs("always")
+def test_json_has_nested_fields_with_their_masks() -> None:
+    file = path_of("edits/after")
+    tasks, revealed = shown(file, "tasks"), shown(file, "tasks", "--reveal")
+    assert [task["Config"].get("image") for task in tasks] == [task["Image"] for task in tasks]
+    assert any(task["Image"] for task in tasks)
+    secrets = [value for task in revealed for value in (task["Env"] or {}).values() if value]
+    masks = [value for task in tasks for value in (task["Env"] or {}).values() if value]
+    assert len(masks) == len(secrets) > 0
+    assert all(mask.startswith("masked:") for mask in masks)
+    assert not any(secret.startswith("masked:") for secret in secrets)
+    assert all(job["TaskGroups"][0]["Tasks"] for job in shown(file, "jobs"))
+
+
+@pytest.mark.parametrize("table", ["allocs", "alloc_resources"])
+def test_json_leaves_out_only_the_job_of_an_allocation(table: str) -> None:
+    rows = shown(MONDAY, table)
+    assert not any("Job" in row for row in rows)
+    assert all(row["AllocatedResources"]["Tasks"] for row in rows)
+    assert all(row["Job"]["ID"] for row in shown(MONDAY, table, "--columns", "Job"))
+
+
+def test_columns_can_select_fields_of_one_object() -> None:
+    rows = shown(MONDAY, "job_versions", "shop/web/0", "--columns", "Type")
+    assert rows == [{"Namespace": "shop", "ID": "web", "Version": 0, "Type": "service"}]
+    assert "--columns Type,Status" in failed(run("show", MONDAY, "jobs", "--columns", "Type,", "Status"))
+    assert "has no record" in failed(run("show", MONDAY, "jobs", "wbe", "--columns", "Type"))
 
 
 def test_json_has_plain_values() -> None:
@@ -100,7 +127,7 @@ def test_a_narrow_terminal_does_not_break_ids(
     monkeypatch.setattr("sys.stdout.isatty", lambda: True, raising=False)
     monkeypatch.setenv("COLUMNS", "80")
     frame = opened("v2.0.5/monday").table("allocs", ["Name", "NodeID", "EvalID"])
-    show_frame(frame, False, None, columns="all")
+    show_frame(frame, False, None, named=list(frame), is_data=True)
     shown = capsys.readouterr().out.splitlines()
     assert max(map(len, shown)) <= 80
     assert [line.split()[1] for line in shown if line.startswith("EvalID")] == list(frame["EvalID"])
@@ -161,7 +188,7 @@ def test_columns_selects_columns_including_nested_ones() -> None:
     assert [list(row) for row in rows] == [["ID", "JobID", "TaskStates"]] * 13
     crashed = next(row for row in rows if "crasher" in (row["TaskStates"] or {}))
     assert "Terminated" in {event["Type"] for event in crashed["TaskStates"]["crasher"]["Events"]}
-    assert "…" in output_of("show", MONDAY, "allocs", "--columns", "TaskStates")
+    assert "…" not in output_of("show", MONDAY, "allocs", "--columns", "TaskStates")
 
 
 @pytest.mark.parametrize(("limit", "rows"), [(1, 1), (4, 4), (0, 13), (100, 13)])
@@ -270,7 +297,7 @@ def test_where_compares_the_real_values_and_shows_masks() -> None:
     ("arguments", "message"),
     [
         (["jbos"], "Did you mean jobs"),
-        (["xyzzy"], "There is no table 'xyzzy'. Choose one of: nodes, jobs"),
+        (["xyzzy"], "There is no table 'xyzzy'. Choose one of: jobs, tasks"),
         (["jobs", "--columns", "ID,Priorty"], "Table jobs has no column 'Priorty'. Did you mean Priority?"),
         (["jobs", "--where", "Foo == 1"], "There is no field 'Foo'. Choose one of: Namespace, ID, "),
         (["jobs", "--where", "Priorty > 1"], "There is no field 'Priorty'. Did you mean Priority?"),
@@ -330,7 +357,7 @@ def test_search_finds_every_value_that_contains_a_text(opened: Open) -> None:
     }
     assert len(rows) == len(opened("v2.0.5/monday").search("storefront"))
     text = output_of("search", MONDAY, "storefront")
-    assert text.splitlines()[-1] == f"{len(rows)} rows"
+    assert text.splitlines()[-2] == f"{len(rows)} rows"
     assert "shop/web" in text
 
 

@@ -74,7 +74,7 @@ def test_the_default_view_shows_people_s_actions() -> None:
 
 
 def test_a_time_with_only_one_limit_says_before_or_after() -> None:
-    assert lines(THURSDAY, "--kind", "namespace.created", "--limit", 1)[1].startswith("before 2026-11-23 22:08:18.569")
+    assert lines(THURSDAY, "--kind", "namespace.created")[1].startswith("before 2026-11-23 22:08:18.569")
     bare = path_of("v2.0.5/monday").parent / "raft-snapshots" / "2-201-1795471761094" / "state.bin"
     rows = lines(bare, "--kind", "snapshot.taken")
     assert rows[1].startswith("after 2026-11-23 22:09:1")
@@ -83,8 +83,16 @@ def test_a_time_with_only_one_limit_says_before_or_after() -> None:
 def test_limit_sets_the_number_of_rows_and_the_total_is_shown() -> None:
     rows = lines(THURSDAY, "--all", "--limit", 3)
     assert len(rows) == 5
-    assert rows[-1].endswith(" events, 3 shown (--limit 0 for all)")
+    assert rows[-1].endswith(" events, the newest 3 shown (--limit 0 for all)")
     assert lines(THURSDAY, "--kind", "nothing*") == ["0 events"]
+
+
+@pytest.mark.parametrize("options", [[], ["--table", "jobs"], ["--all"]], ids=str)
+def test_a_shortened_timeline_has_the_newest_rows(options: list[str]) -> None:
+    _, *every, _ = (row.split() for row in lines(*WEEK, *options))
+    _, *newest, _ = (row.split() for row in lines(*WEEK, *options, "--limit", 2))
+    assert 2 <= len(newest) < len(every)
+    assert newest == every[-len(newest) :]
 
 
 def test_control_characters_in_an_archive_are_not_printed(tmp_path: Path) -> None:
