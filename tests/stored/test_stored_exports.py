@@ -1,5 +1,6 @@
 """Today's exports contain those that releases stored."""
 
+import json
 import lzma
 import sqlite3
 from collections.abc import Callable
@@ -43,8 +44,13 @@ def test_an_exported_table_is_the_same_today(name):
 @pytest.mark.usefixtures("stored_values")
 @written_by("0.1.0-2")
 def test_an_exported_database_is_the_same_today(stored):
+    def with_sorted_keys(cell: object) -> object:
+        is_json = isinstance(cell, str) and cell.startswith(("{", "[{"))
+        return json.dumps(json.loads(str(cell)), ensure_ascii=False, sort_keys=True) if is_json else cell
+
     def content(table: str, file: sqlite3.Connection) -> pd.DataFrame:
         rows = pd.read_sql(f'SELECT * FROM "{table}"', file).replace(r"masked:\w+", "masked", regex=True)
+        rows = rows.map(with_sorted_keys)  # That release kept the order of the backup.
         # That release also masked images, commands and the paths in templates.
         return rows.replace(r'"(image|command|EmbeddedTmpl)": "(?:[^"\\]|\\.)*"', r"\1", regex=True)
 
