@@ -10,12 +10,11 @@ import json
 import re
 import sys
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.display.details import on_one_line
 from snapkit._internal.display.html import plain_line
-from snapkit._internal.display.text import aligned, counted, key_text
+from snapkit._internal.display.text import aligned, counted, key_text, number_text
 from snapkit._internal.shortening import shorten
 from snapkit.cli.output import MAX_CELL, cell, echo, footer, is_screen, note, print_json, print_text, width
 from snapkit.cli.table_widths import GAP, Column, fitting_widths
@@ -114,8 +113,8 @@ def _text_of(value: Any, name: str, is_key: bool, on_screen: bool) -> str:
         return "(none)" if is_key else ""
     if isinstance(value, str):
         return plain_line(TIME.sub(r"\1Z", value) if on_screen else value)
-    if isinstance(value, float):  # `repr()` has all digits, but may have an exponent
-        return f"{value:.1%}" if name == "Share" else f"{Decimal(repr(value)):f}".removesuffix(".0")
+    if isinstance(value, float):
+        return f"{value:.1%}" if name == "Share" else number_text(value)
     if type(value) is int and on_screen and AMOUNTS.search(name):
         return f"{value:,}"
     if isinstance(value, tuple | list) and name == "Key":
@@ -205,10 +204,10 @@ def draw(
 ) -> None:
     """Print a table of text. Columns at the positions in `right` are right-aligned. Empty names: no heading."""
     rows = list(rows)
-    if not is_screen():
-        lines = _lines_for_pipe(names, rows, right)
-    else:
+    if is_screen():
         lines = _lines_for_screen(names, rows, right, widths) if rows else []
+    else:
+        lines = list(_lines_for_pipe(names, rows, right))
     print_text("".join(f"{line.rstrip()}\n" for line in lines))
 
 

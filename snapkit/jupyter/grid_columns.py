@@ -28,7 +28,7 @@ from snapkit._internal.display.dataframe import STR
 from snapkit._internal.display.dates import format_iso, format_iso_exact
 from snapkit._internal.display.html import plain_line
 from snapkit._internal.display.masked import Masked, as_masks, as_real, items_of
-from snapkit._internal.display.text import size_text
+from snapkit._internal.display.text import number_text, size_text
 from snapkit._internal.schema.codec import go_duration, parse_time
 from snapkit._internal.schema.credentials import MASKED
 from snapkit._internal.shortening import shorten_with_length
@@ -435,7 +435,7 @@ def text_of(value: Any) -> str:
         case float() | np.floating():
             if value != value:  # NaN
                 return ""
-            return f"{value:.15g}"
+            return number_text(value)
         case timedelta() if value is not pd.NaT:
             nanoseconds = value.days * DAY + value.seconds * SECOND + value.microseconds * MICROSECOND
             return go_duration(nanoseconds + getattr(value, "nanoseconds", 0))

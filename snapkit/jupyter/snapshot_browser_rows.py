@@ -35,6 +35,7 @@ from snapkit.snapshot.flat_tables import FLAT_TABLES
 from snapkit.snapshot.search import HIT_COLUMNS
 from snapkit.snapshot.search_patterns import compile_query
 from snapkit.snapshot.search_variables import describe_undecrypted
+from snapkit.snapshot.table_layouts import COLUMNS
 
 PLACEMENTS, PERMISSIONS = "Jobs by node", "Permissions"  # the computed tables
 COMPUTED = {PLACEMENTS: "placements", PERMISSIONS: "permissions"}  # with the function that returns each
@@ -173,7 +174,8 @@ class RowReader:
 
     def _table_rows(self, place: Place) -> ShownRows:
         """Return the default columns of a table, with those that the place adds, or all that are not nested."""
-        usual = sorted(getattr(table_type(place.table), "columns", ()), key=lambda name: name not in FIRST)
+        usual = " ".join(COLUMNS.get(place.table, ())).split() if table_type(place.table) else []
+        usual.sort(key=lambda name: name not in FIRST)
         columns: tuple[str, ...] | None = None  # all that are not nested
         if usual and not place.everything:
             columns = tuple(dict.fromkeys([*usual, *place.more]))

@@ -8,6 +8,7 @@ import textwrap
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
+from decimal import Decimal
 from typing import Any
 
 
@@ -54,6 +55,11 @@ def told_apart(names: Mapping[str, str]) -> dict[str, str]:
     """Return names by ID, without empty ones. Equal names get their IDs: `ci-deploy (7b01fcb4)`."""
     counts = Counter(names.values())
     return {id_: name if counts[name] == 1 else f"{name} ({id_[:8]})" for id_, name in names.items() if name}
+
+
+def number_text(number: object) -> str:
+    """Return a float with all its digits, and without an exponent: `4362.25`, `100` or `0.00000015`."""
+    return f"{Decimal(str(number)):f}".removesuffix(".0")
 
 
 def size_text(size: float) -> str:
