@@ -20,6 +20,7 @@ _OF_A_BACKUP = {"file", "created", "index"}  # the columns that tell the backups
 _MISSING_COLUMN = re.compile(r'(?:[Cc]olumn|column named) "([^"]+)"')
 _MEANS_A_BACKUP = re.compile(r"snap|backup|taken|^(file_?name|date|day|night|timestamp|created_at)$", re.IGNORECASE)
 _NEEDS_A_LIST = re.compile(r"UNNEST\(\) can only|UNNEST requires|'(?:list|array)_\w+\(VARCHAR[,)]")
+_NEEDS_A_PATH = re.compile(r"because it is not a struct|Could not convert string '[^']*' to INT64.*\w\)?\['")
 
 
 class AllBackupsWarning(SeriesWarning):
@@ -56,4 +57,6 @@ def query_error(error: Exception, tables: Sequence[str]) -> SnapshotError:
         advice = f"In each table, `File` is the backup of a row, and `Created` is the time of that backup. {advice}"
     elif _NEEDS_A_LIST.search(reason):
         advice = f"A nested field is JSON text. To make it a list, write `COLUMN::JSON::VARCHAR[]`. {advice}"
+    elif _NEEDS_A_PATH.search(reason):
+        advice = f"A nested field is JSON text. To read a part, write `Meta->>'owner'`. {advice}"
     return SnapshotError(f"DuckDB can't run the query ({reason:.500})", "", advice)

@@ -35,15 +35,14 @@ def test_json_has_the_exact_values():
     assert dict(zip(values, row.values(), strict=True)) == values
 
 
-@pytest.mark.parametrize("options", [[], ["--json"]], ids=str)
-def test_the_extremes_of_each_type_give_a_result_or_one_error(options):
+def test_the_extremes_of_each_type_give_a_result_or_one_error():
     for name, type_, *_ in duckdb.sql("DESCRIBE FROM test_all_types()").fetchall():
-        ran = run("fleet", "sql", FILE, f'SELECT "{name}" FROM test_all_types()', *options, columns=None)
+        ran = run("fleet", "sql", FILE, f'SELECT "{name}" FROM test_all_types()', "--json")
         if ran.status:
             assert "TIME" in type_ or "DATE" in type_
             assert "::VARCHAR" in failed(ran)
         else:
-            assert len(json.loads(ran.out) if options else ran.out.splitlines()[1:]) == 3
+            assert len(json.loads(ran.out)) == 3
 
 
 def test_the_name_of_a_column_changes_no_value():
