@@ -80,6 +80,8 @@ def test_the_command_prints_the_note_beside_its_result(folder):
         ("FROM jobs JOIN nodes USING (backup)", "`File`.*`DESCRIBE nodes` or `DESCRIBE jobs`"),
         ("SELECT unnest(Tags) FROM services", r"::JSON::VARCHAR\[\]"),
         ("FROM jobs WHERE list_contains(Datacenters, 'dc1')", r"::JSON::VARCHAR\[\]"),
+        ("SELECT Meta.owner FROM jobs", "Meta->>'owner'"),
+        ("SELECT Name['rack'] FROM jobs", "Meta->>'owner'"),
         ("SELEC 1 FROM tasks", "DuckDB can't run"),
         ("PRAGMA version", "single SELECT"),
     ],
