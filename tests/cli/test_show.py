@@ -64,6 +64,15 @@ def test_json_has_nested_fields_with_their_masks() -> None:
     assert all(job["TaskGroups"][0]["Tasks"] for job in shown(file, "jobs"))
 
 
+@pytest.mark.runs("always")
+@pytest.mark.parametrize("table", ["jobs", "job_versions"])
+def test_a_row_with_a_masked_job_has_the_field_that_makes_nomad_refuse_it(table: str) -> None:
+    rows = shown(MONDAY, table)
+    assert ["Migrate" in row for row in rows] == ["masked:" in json.dumps(row) for row in rows]
+    assert any("Migrate" in row for row in rows)
+    assert not any("Migrate" in row for row in shown(MONDAY, table, "--reveal"))
+
+
 @pytest.mark.parametrize("table", ["allocs", "alloc_resources"])
 def test_json_leaves_out_only_the_job_of_an_allocation(table: str) -> None:
     rows = shown(MONDAY, table)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from snapkit._internal.schema.types import table_type
-from snapkit.cli.output import footer, is_screen
+from snapkit.cli.output import footer, is_screen, print_json
 from snapkit.cli.tables import show_frame
 
 if TYPE_CHECKING:
@@ -24,6 +24,17 @@ def json_names(snapshot: Snapshot, table: str) -> list[str]:
     if table_type(table) is None:
         names += FLAT_TABLES[table].fields_of_item
     return [name for name in dict.fromkeys(names) if name != "Job"]
+
+
+def show_json(table: str, frame: pd.DataFrame, *, is_whole: bool) -> None:
+    """Print rows as JSON. A whole row of `jobs` is a job that Nomad would run, so one with masks has to be refused."""
+    from snapkit.snapshot.export import records
+    from snapkit.snapshot.masked_jobs import refuse_masked_job
+
+    rows = list(records(_without_row_numbers(frame)))
+    for row in rows if is_whole else ():
+        refuse_masked_job(table, row)
+    print_json(rows)
 
 
 def with_durations(frame: pd.DataFrame, table: str) -> pd.DataFrame:
@@ -89,6 +100,9 @@ def _identifying_columns(frame: pd.DataFrame) -> list[str]:
 
 
 def _show(frame: pd.DataFrame, limit: int | None, **more: Any) -> list[str]:
-    if frame.index.names == [None]:
-        frame = frame.reset_index(drop=True)  # Its row numbers have no meaning.
-    return show_frame(frame, False, limit, is_data=True, **more)
+    return show_frame(_without_row_numbers(frame), False, limit, is_data=True, **more)
+
+
+def _without_row_numbers(frame: pd.DataFrame) -> pd.DataFrame:
+    """After a filter, the row numbers of a table without a key would be printed as a column."""
+    return frame.reset_index(drop=True) if frame.index.names == [None] else frame
