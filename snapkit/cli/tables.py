@@ -33,10 +33,10 @@ AMOUNTS = re.compile(r"Count|Bytes|Rows|Records|Size|Growth|Copies|First|Last|Pe
 def show_frame(frame: pd.DataFrame, json_: bool, limit: int | None, **more: Any) -> list[str]:
     """Print a DataFrame as `show_rows()` prints rows. The names of its index are the key."""
     from snapkit._internal.display.frames import KEY_TEXT
-    from snapkit.snapshot.arrow_frames import json_columns
+    from snapkit.snapshot.arrow_frames import json_values_by_column
 
     shown = frame.head(row_limit(limit, json_) or len(frame))
-    columns = json_columns(shown, readable_durations=not json_)
+    columns = json_values_by_column(shown, readable_durations=not json_)
     if "Key" in columns and not more.get("is_data"):
         columns.pop(KEY_TEXT, None)  # It repeats Key.
     keys = [str(name) for name in frame.index.names if name]
