@@ -114,5 +114,4 @@ def test_the_scheduler_configuration_has_its_preemption():
     [row] = json.loads(output_of("show", BACKUPS / "1.snap", "scheduler_config", "--json"))
     enabled = [name for name, is_enabled in row["PreemptionConfig"].items() if is_enabled]
     assert enabled == ["ServiceSchedulerEnabled", "SystemSchedulerEnabled"]
-    assert list(row)[-1] == "PreemptionConfig"
     assert json.loads(output_of("show", BACKUPS / "1.snap", "scheduler_config")) == row

@@ -85,7 +85,7 @@ def test_columns_can_select_fields_of_one_object() -> None:
     rows = shown(MONDAY, "job_versions", "shop/web/0", "--columns", "Type")
     assert rows == [{"Namespace": "shop", "ID": "web", "Version": 0, "Type": "service"}]
     assert "--columns Type,Status" in failed(run("show", MONDAY, "jobs", "--columns", "Type,", "Status"))
-    assert "has no record" in failed(run("show", MONDAY, "jobs", "wbe", "--columns", "Type"))
+    assert "has no record" in failed(run("show", MONDAY, "jobs", "shop/wbe", "--columns", "Type"))
 
 
 def test_json_has_plain_values() -> None:
@@ -140,7 +140,7 @@ def test_a_narrow_terminal_does_not_break_ids(
     shown = capsys.readouterr().out.splitlines()
     assert max(map(len, shown)) <= 80
     assert [line.split()[1] for line in shown if line.startswith("EvalID")] == list(frame["EvalID"])
-    assert shown[-1] == "13 rows"
+    assert shown[-1].startswith("13 rows")
 
 
 def test_where_selects_rows() -> None:

@@ -48,7 +48,7 @@ OTHERS = [
     ("fleet", "growth", WEEK),
     ("fleet", "growth", WEEK, "--by", "job", "--limit", 3),
     ("fleet", "sql", WEEK, QUERY),
-    ("fleet", "sql", NEW, "FROM deployments"),
+    ("fleet", "sql", NEW, "SELECT * EXCLUDE record_id FROM deployments"),
 ]
 #: The columns of JSON that a table may lack: the nested fields of `show`, and the number of a format.
 ONLY_IN_JSON = {"show": ".*", "fleet": "Schema"}

@@ -42,6 +42,8 @@ def _cells(name: str, values: pa.ChunkedArray) -> Any:
             values.to_pylist()  # This raises an error after the year 9999, where pandas would fail only later.
     elif pa.types.is_string(dtype):
         values = values.cast(pa.large_string())
+    elif pa.types.is_dictionary(dtype):  # an ENUM. pandas needs signed codes
+        values = values.cast(pa.dictionary(pa.int32(), dtype.value_type, dtype.ordered))
     elif pa.types.is_binary(dtype):
         values = values.cast(pa.large_binary())
     elif pa.types.is_decimal(dtype) and dtype.scale == 0:  # a sum of integers

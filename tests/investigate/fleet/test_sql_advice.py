@@ -81,7 +81,7 @@ def test_the_command_prints_the_note_beside_its_result(folder):
         ("SELECT unnest(Tags) FROM services", r"::JSON::VARCHAR\[\]"),
         ("FROM jobs WHERE list_contains(Datacenters, 'dc1')", r"::JSON::VARCHAR\[\]"),
         ("SELECT Meta.owner FROM jobs", "Meta->>'owner'"),
-        ("SELECT Name['rack'] FROM jobs", "Meta->>'owner'"),
+        (f"SELECT ClusterID['rack'] FROM {TABLE}", "Meta->>'owner'"),
         ("SELEC 1 FROM tasks", "DuckDB can't run"),
         ("PRAGMA version", "single SELECT"),
     ],
