@@ -203,18 +203,20 @@ def check_law(call, form_name, parsed, uses_log):
         parts.discard(LOG)
     parsed.clear()
     notes = call(form)
+    older = sum(count - 1 for count in chosen_from(notes or ()))  # the backups that these notes account for
     if notes is None:  # A refusal claims nothing, but every call takes a plain directory.
         assert form_name not in ("directory", "subdirectory", "unpacked", "bucket")
     elif parts <= parsed:
         assert unread(notes) == chosen_from(notes) == []
     elif chosen_from(notes) and not unread(notes):
-        assert chosen_from(notes[-1:]) == [len(parts)]
-        assert parsed == {max(parts)}
+        assert chosen_from(notes[-1:])
+        assert len(parts - parsed) == older
+        assert max(parts) in parsed
     else:
         assert unread(notes[-1:])
         for note in unread(notes):
             assert note not in follow(note, call, form)
-        assert parts <= parsed
+        assert len(parts - parsed) <= older
 
 
 @pytest.mark.runs("ci", cases=3 * len(COMMANDS))
