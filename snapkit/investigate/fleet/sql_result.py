@@ -17,13 +17,13 @@ def result_frame(rows: pa.Table) -> pd.DataFrame:
     """Return the result of a query. Its integers are signed, except the hashes in `record_id`.
 
     Raises:
-        SnapshotError: Python has no type for a value, such as the date `infinity`.
+        SnapshotError: Python has no type for a value, such as the date `infinity`, or a map with lists as keys.
     """
     frame = to_frame(pa.table([pa.nulls(len(rows))] * rows.num_columns, rows.column_names))
     for position, (name, values) in enumerate(zip(rows.column_names, rows.columns, strict=True)):
         try:
             frame.isetitem(position, _cells(name, values))
-        except (ValueError, OverflowError) as error:
+        except (ValueError, OverflowError, TypeError) as error:
             message = f"The column {name!r:.100} has a value that Python can't represent ({error})."
             raise SnapshotError(message, advice="Select it as text, with ::VARCHAR.") from error
     return frame

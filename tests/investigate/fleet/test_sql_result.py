@@ -45,6 +45,13 @@ def test_the_extremes_of_each_type_give_a_result_or_one_error():
             assert len(json.loads(ran.out)) == 3
 
 
+@pytest.mark.parametrize("key", ["[1]", "{'a': 1}"])
+def test_a_map_with_nested_keys_is_refused_with_advice_that_works(key):
+    assert "::VARCHAR" in failed(run("fleet", "sql", FILE, f"SELECT histogram({key})"))
+    [row] = json.loads(run("fleet", "sql", FILE, f"SELECT histogram({key})::VARCHAR AS counts", "--json").out)
+    assert row["counts"].endswith("=1}")
+
+
 def test_the_name_of_a_column_changes_no_value():
     query = "SELECT 37.5 AS Share, 49500 AS LastIndex, [1, 2] AS Key, 'x' AS KeyText, 1 AS a, 2 AS a"
     assert run("fleet", "sql", FILE, query).out.splitlines()[3].split() == ["37.5", "49500", "[1,", "2]", "x", "1", "2"]
