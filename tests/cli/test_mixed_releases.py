@@ -114,4 +114,5 @@ def test_the_scheduler_configuration_has_its_preemption():
     [row] = json.loads(output_of("show", BACKUPS / "1.snap", "scheduler_config", "--json"))
     enabled = [name for name, is_enabled in row["PreemptionConfig"].items() if is_enabled]
     assert enabled == ["ServiceSchedulerEnabled", "SystemSchedulerEnabled"]
+    assert list(row) == sorted(row)  # The server that wrote this backup stores its fields in that order.
     assert json.loads(output_of("show", BACKUPS / "1.snap", "scheduler_config")) == row

@@ -140,7 +140,8 @@ def test_a_narrow_terminal_does_not_break_ids(
     shown = capsys.readouterr().out.splitlines()
     assert max(map(len, shown)) <= 80
     assert [line.split()[1] for line in shown if line.startswith("EvalID")] == list(frame["EvalID"])
-    assert shown[-1].startswith("13 rows")
+    assert [line.split()[1] for line in shown if line.startswith("ID ")] == [id_[:8] for id_ in frame.index]
+    assert shown[-1] == "13 rows. IDs are shortened; --json has them whole"
 
 
 def test_where_selects_rows() -> None:
