@@ -4,7 +4,8 @@ Where a command prints what is left and exits with 2, its function raises `Incom
 records it with `add_gap()`, and the function that the user has called raises, once it has its answer. So a command, a
 widget or a report that calls such a function gets the answer, and reports the gap in its own way.
 
-A result with a verdict, such as that of `triage()`, is not `ok` instead. A lock-out and a recovery go on.
+A result with a verdict, such as that of `triage()`, is not `ok` instead. A lock-out and a recovery go on. But every
+function raises if it has met a damaged file itself, unlike one that `Backups` has already named.
 """
 
 from __future__ import annotations
@@ -33,6 +34,15 @@ def add_gap(sentences: str) -> None:
 
 def raises_if_incomplete(function: F) -> F:
     """Decorate a public function, so that it raises `IncompleteError` instead of returning an answer with a gap."""
+    return _checked(function, only_if_damaged=False)
+
+
+def raises_if_damaged(function: F) -> F:
+    """Decorate a public function that goes on with other gaps, so that it raises if it has left out a damaged file."""
+    return _checked(function, only_if_damaged=True)
+
+
+def _checked(function: F, *, only_if_damaged: bool) -> F:
     takes_log = "log" in function.__annotations__
 
     @wraps(function)
@@ -41,8 +51,8 @@ def raises_if_incomplete(function: F) -> F:
             return function(*args, **kwargs)
         with source_notes(takes_log=takes_log) as notes:
             answer = function(*args, **kwargs)
-            gaps = dict.fromkeys([*notes.gaps, *notes.newer_notes()])
-        if gaps and not _is_allowed([*args, *kwargs.values()]):
+            gaps = dict.fromkeys([*notes.gaps, *notes.missing_notes()])
+        if gaps and (notes.has_damaged or not only_if_damaged) and not _is_allowed([*args, *kwargs.values()]):
             raise IncompleteError.of(answer, " ".join(gaps))
         return answer
 

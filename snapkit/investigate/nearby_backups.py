@@ -73,8 +73,8 @@ def enter_nearby_backups(
         opened, skipped = _open_intact(stack, backups, given)
         after_period = []
         if only_earlier or (len(names) > 1 and all(map(path_is_file, names))):  # It needs no newer backup.
-            after_period = notes.newer_notes()
-            notes.mark_read(notes.newer())
+            after_period = notes.missing_notes()
+            notes.mark_read(notes.missing())
         skipped |= notes.take_unreadable()
         unread = [*notes.unread(), *after_period]
         notes.mark_read(notes.unread_keys())  # The result has them.

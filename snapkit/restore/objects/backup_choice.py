@@ -108,7 +108,7 @@ def enter_latest_with(
 def _doubt_about_unread() -> str:
     """Return sentences on a newer backup that the directory does not stand for, as in a subdirectory. Otherwise ""."""
     with source_notes() as notes:
-        unread = next(iter(notes.newer()), "")
+        unread = next(iter(notes.missing()), "")
     return unread and f"There may be a newer backup in {unread}, which was not read. {remedy('name_backup')}"
 
 
