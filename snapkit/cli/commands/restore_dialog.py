@@ -42,6 +42,10 @@ class TerminalDialog(Dialog):
         self.counts_down = sys.stderr.isatty()
         self.offers_restart = self._may_offer and sys.stderr.isatty()
 
+    def start_over(self) -> None:
+        """Note that the next stages belong to a run that only continues the earlier one."""
+        self._has_uploaded = False
+
     def passed(self, stage: Stage, detail: str) -> None:
         """Print a numbered line, unless this run only continues an earlier one."""
         if stage == "saved":

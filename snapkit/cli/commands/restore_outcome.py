@@ -4,19 +4,26 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
 import typer
 
 from snapkit._internal.files import path_exists
+from snapkit._internal.progress import phase
 from snapkit.cli.output import echo, note, print_json, width
+from snapkit.client.polling import poll
 from snapkit.errors import SnapshotError
 from snapkit.findings import by_kind
 from snapkit.restore.clients.job_watch_result import OperatorStep
+from snapkit.restore.journal import read
 from snapkit.restore.messages import FOLLOW_STEPS, SWAP_TOKENS
 from snapkit.restore.outcome.result import Outcome, findings_to_read, screen_of, write_commands
+from snapkit.restore.screens.lines import Line
+
+RESTART_MINUTES = 10  # A script can have a terminal too, so the wait for the operator ends.
 
 
 def show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> None:
@@ -39,6 +46,28 @@ def show_outcome(outcome: Outcome, json_: bool, is_rollback: bool = False) -> No
         raise SnapshotError(outcome.message, outcome.journal, "Resolve the errors above before you restart any agent")
     if not outcome.ok:
         raise typer.Exit(1)
+
+
+def wait_for_last_restart(outcome: Outcome, pending: Callable[[], object]) -> None:
+    """Print an outcome without its last command, and wait for the agents. If they don't restart, exit with 1."""
+    screen = screen_of(outcome)
+    assert screen is not None
+    if outcome._plaintext_warning:
+        note(outcome._plaintext_warning, kind="warning")
+    *steps, command = screen.steps
+    text = (
+        "snapkit takes the last step by itself. Leave it running, and restart the agents from another terminal. "
+        f"It waits for up to {RESTART_MINUTES} minutes, or until you press Ctrl-C."
+    )
+    echo(*replace(screen, steps=[*steps, Line(text)], closing=()).lines(width=width()))
+    with suppress(KeyboardInterrupt), phase("Waiting for you to restart the agents"):
+        entries = read(outcome.journal)
+        # Another command may have gone on meanwhile, even with a rollback, whose jobs nobody has asked to restart.
+        if not poll(pending, RESTART_MINUTES * 60, pause=2) and read(outcome.journal) == entries:
+            return
+    way_on = [Line("snapkit has not taken the last step. When you have restarted the agents, run:"), command]
+    echo(*replace(screen, result=way_on, jobs=(), warnings=(), steps=()).lines(width=width()))
+    raise typer.Exit(1)
 
 
 def _outcome_lines(outcome: Outcome) -> Iterator[str]:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable
 from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit._internal.progress import phase
 from snapkit.client.client import Client
+from snapkit.client.cluster_errors import ClusterError
 from snapkit.client.polling import poll
 from snapkit.client.typed_reads import list_allocation_details, list_allocations
 from snapkit.restore.clients.client_probe import wait_for_connections
@@ -38,10 +39,18 @@ def wait_for_reports(client: Client, allocations: Collection[str], timeout: floa
 @phase("Waiting for the restarted agents")
 def wait_for_starts(client: Client, allocations: Collection[str], timeout: float) -> None:
     """Wait until the clients have started these allocations in their own directories, or until the time is up."""
+    poll(lambda: _not_started(client, allocations), timeout, pause=1)
 
-    def late() -> list[str]:
-        return [
-            stub.ID for stub in list_allocation_details(client) if stub.ID in allocations and stub.was_received_again
-        ]
 
-    poll(late, timeout, pause=1)
+def _not_started(client: Client, allocations: Collection[str]) -> set[str]:
+    details = list_allocation_details(client) if allocations else []
+    return {stub.ID for stub in details if stub.ID in allocations and stub.was_received_again}
+
+
+def awaits_restart(client: Client, ending: Collection[str], starting: Collection[str]) -> set[str]:
+    """Return those of these allocations that have yet to end or to start. If Nomad does not respond, that is all."""
+    try:
+        stopping = {stub.ID for stub in list_allocations(client) if stub.ID in ending and stub.is_stopping}
+        return stopping | _not_started(client, starting)
+    except ClusterError:  # The agent that restarts may also be a server.
+        return {*ending, *starting}

@@ -1,4 +1,4 @@
-"""Decides which jobs an interactive restore or rollback may offer to restart."""
+"""Decides which jobs an interactive restore or rollback restarts, and about which of them it asks."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from snapkit.restore.clients.repair import jobs_with
 from snapkit.restore.clients.restart_safety import saved_traits
 from snapkit.restore.clients.wait_for_removed_tasks import NewerTasks
 from snapkit.restore.dialog import RestartOffer
+from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.sticky_disks.saved_data import sticky_jobs
 from snapkit.restore.upload.after import clients_out_of_sync
 from snapkit.restore.upload.check_result import CheckResult
@@ -51,18 +52,39 @@ def about_exits(ready: set[JobKey], dead: Collection[Allocation], tasks: NewerTa
     return detail
 
 
-def accepted_jobs(session: RestoreSession, jobs: Collection[JobKey], workloads: Workloads) -> set[JobKey]:
-    """Ask, and return the jobs that the operator wants to restart."""
+def accepted_jobs(
+    session: RestoreSession, jobs: Collection[JobKey], workloads: Workloads, tasks: NewerTasks
+) -> set[JobKey]:
+    """Return the jobs that the operator wants to restart. Ask about those that the confirmation does not cover."""
     dead = workloads.to_restart()
+    accepted = _covered_by_confirmation(session, jobs, tasks.unconfirmed(each for each in dead if each.job in jobs))
     # A client reports the stop of an allocation that it had forgotten, which frees the port.
     holding_ports = {each.job for each in dead if each.static_ports and each.sign != "forgotten"}
     is_data_first = bool(sticky_jobs(session, dead))
-    accepted: set[JobKey] = set()
-    for offer in _restart_offers(session, jobs):
+    for offer in _restart_offers(session, set(jobs) - accepted):
         with_ports = tuple(job for job in (*offer.down, *offer.stopped) if job in holding_ports)
         if session.dialog.accepts(offer._replace(with_static_ports=with_ports, is_data_first=is_data_first)):
             accepted.update(offer.down, offer.stopped)
     return accepted
+
+
+def _covered_by_confirmation(
+    session: RestoreSession, jobs: Collection[JobKey], maybe_stopping: Collection[JobKey]
+) -> set[JobKey]:
+    """Return the stateless jobs that the upload has interrupted. Whoever has confirmed the plan wants them back.
+
+    A job that must run once is among them only if its newer task was seen to exit. After the first outcome, the
+    operator may have left a job down on purpose.
+    """
+    stopped = stopped_jobs(session, jobs)
+    if stopped is None or session.done_since_upload(JournalStep.END):
+        return set()
+    covered = set()
+    for job in set(jobs).difference(stopped):
+        traits = saved_traits(session.sent, job)
+        if not traits.has_volume and not (traits.must_run_once and job in maybe_stopping):
+            covered.add(job)
+    return covered
 
 
 def has_jobs_to_offer(session: RestoreSession, checked: CheckResult) -> bool:

@@ -17,6 +17,7 @@ from snapkit.restore.planning.job_effect_prediction import DATA_LOST, MAX_LISTED
 from snapkit.restore.planning.job_effect_types import JobEffect, RestartReason, StickyDisk
 
 NEW_SERVERS = "preflight.new-servers"
+POSTSTOP = "preflight.poststop"
 #: The checks whose findings derive from the effects on the jobs, as the plan's table does.
 JOB_CHECKS = (
     *(DATA_LOST, "preflight.allocs-stop", "preflight.allocs-deleted", "preflight.allocs-ghost"),
@@ -51,6 +52,7 @@ def node_findings(
     yield from _dead_allocations(jobs, rebuilt)
     yield from _agent_restarts(jobs, rebuilt)
     yield from _csi_claims(jobs, rebuilt)
+    yield from poststop_findings(jobs)
     for job in jobs:
         if deployment := job.deployment:
             advice = f"If the job is down after the restore: {deployment.advice} `{deployment.command}`"
@@ -144,6 +146,18 @@ def _agent_restarts(jobs: Iterable[JobEffect], rebuilt: Collection[str]) -> Iter
         if job.may_be_replaced:  # New servers need one restart of all agents anyway.
             message = f"If it was replaced since the backup, it may need a second restart of {nodes} ({reason})."
         yield CHECKS["preflight.needs-agent-restart"].finding(job_place(job.key), message)
+
+
+def poststop_findings(jobs: Iterable[JobEffect]) -> Iterator[Finding]:
+    """Yield one warning that names each job whose poststop task can run again."""
+    affected = [job for job in jobs if job.repeats_poststop]
+    if not affected:
+        return
+    names = ", ".join(key_text(job.key) for job in affected)
+    message = f"A poststop task can RUN AGAIN while the restored job runs: {names}."
+    if any(job.may_be_replaced for job in affected):
+        message += " That applies only to a job that was updated, rescheduled or stopped after the backup."
+    yield CHECKS[POSTSTOP].finding("the clients", message)
 
 
 def _csi_claims(jobs: Iterable[JobEffect], rebuilt: Collection[str]) -> Iterator[Finding]:

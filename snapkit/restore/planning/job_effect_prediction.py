@@ -3,6 +3,11 @@
 A client stops each allocation that the servers do not list, and deletes its directory. It never starts one again that
 it has finished. The live state shows both kinds. New servers know nothing of the clients, so their plan names all jobs
 that may be affected.
+
+No order of steps keeps the poststop task of such a finished allocation from running again. Nomad frees the allocation
+only when its client reports the end. A client that remembers the allocation does not report it twice. One that has
+forgotten it receives it as new, and runs its poststop tasks unless the servers already have that report. Source:
+GetUpdatePriority in Nomad's client/allocrunner/alloc_runner.go, and shouldShutdown in its taskrunner/task_runner.go.
 """
 
 from __future__ import annotations
@@ -135,6 +140,8 @@ class _Prediction:
         unseen = wanted if self._has_unknown_clients else []
         # A client forgets what the servers have collected, and then reports a stop as usual.
         remembered = [alloc for alloc in dead if alloc.ID in now.allocs_by_id]
+        # These end too, or an earlier restore has left them behind.
+        stopped = [alloc for alloc in wanted if alloc.ID in now.allocs_by_id and now.allocs_by_id[alloc.ID].is_stopping]
         collected = {alloc.ID for alloc in dead if alloc.ID not in now.allocs_by_id and alloc.has_sticky_disk}
         stopping = [alloc for alloc in running if not _still_runs(alloc, restored) and not _is_cut_off(alloc, now)]
         disks = tuple(self._sticky_disks(key))
@@ -151,6 +158,7 @@ class _Prediction:
             disconnected=_summarize_allocs([alloc for alloc in removed if _is_cut_off(alloc, now)], now),
             finished=_summarize_allocs([alloc for alloc in removed if not alloc.is_live], now),
             dead=_summarize_allocs(dead, restored),
+            reserving=_summarize_allocs([*remembered, *stopped], restored),
             on_lost_nodes=_summarize_allocs(self._on_lost_nodes.get(key, []), restored),
             may_be_replaced=bool(unseen),
             disks=disks,
@@ -158,6 +166,7 @@ class _Prediction:
             may_lack_disk=bool(collected - {disk.to_allocation for disk in disks}),
             agent_restart=_agent_restart(unseen or remembered, restored, is_deploying=key in self._deployments),
             csi_claims=_csi_claims(unseen or dead, restored),
+            repeats_poststop=any(map(_has_poststop_task, (*unseen, *dead, *stopped))),
             volumes=tuple(dict.fromkeys(self._volumes_of(key))),
             deployment=self._deployments.get(key),
             relocations=self._relocations.get(key, ()),
@@ -414,6 +423,10 @@ def _has_left_data_behind(alloc: Alloc, now: ClusterState) -> bool:
 def _still_runs(alloc: Alloc, now: ClusterState) -> bool:
     current = now.allocs_by_id.get(alloc.ID)
     return current is not None and current.is_live
+
+
+def _has_poststop_task(alloc: Alloc) -> bool:
+    return any(task.hook == "poststop" for task in alloc.group.Tasks or ())
 
 
 def _csi_volumes(alloc: Alloc) -> list[str]:

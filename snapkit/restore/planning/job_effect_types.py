@@ -123,15 +123,17 @@ class JobEffect(_Value, frozen=True):
     disconnected: Allocations = NONE  #: The same, but their clients are disconnected, so they may keep running
     finished: Allocations = NONE  #: They have ended, and their clients delete their directories
     dead: Allocations = NONE  #: Restored as running, although they have ended
+    reserving: Allocations = NONE  #: Those whose ports and memory can stay reserved until their agents are restarted
     on_lost_nodes: Allocations = NONE  #: Restored on nodes that are gone
-    #: New servers can't tell whether the restored allocations still run. `possible_disks`, `agent_restart` and
-    #: `csi_claims` then apply only if those were replaced since the backup.
+    #: New servers can't tell whether the restored allocations still run. `possible_disks`, `agent_restart`,
+    #: `csi_claims` and `repeats_poststop` then apply only if those were replaced since the backup.
     may_be_replaced: bool = False
     disks: tuple[StickyDisk, ...] = ()  #: Those that the clients delete
     possible_disks: tuple[StickyDisk, ...] = ()  #: As the backup has them
     may_lack_disk: bool = False  #: A dead sticky allocation was collected, and no other has its data
     agent_restart: AgentRestart | None = None
     csi_claims: CsiClaims | None = None
+    repeats_poststop: bool = False  #: Whether a client can run the poststop task of an ended allocation again
     volumes: tuple[VolumeEffect, ...] = ()
     deployment: DeploymentEffect | None = None
     relocations: tuple[Relocation, ...] = ()

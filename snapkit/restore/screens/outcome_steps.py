@@ -27,7 +27,7 @@ MAX_LISTED = 10  # nodes in a step
 _UNNUMBERED = ("save data", "caveat")
 _AFTER_AGENTS = ("put data back", "repair")
 
-_Group: TypeAlias = Sequence[OperatorStep]  # steps of one kind that share a number
+_Group: TypeAlias = Sequence[OperatorStep]  # steps that share a number
 
 
 class StepList:
@@ -55,7 +55,7 @@ class StepList:
         if _continues_plan(session, checked, steps):
             self.first = RESTORE + 1
             groups = self._add_steps_of_plan(checked, groups)
-        for group in groups:
+        for group in _join_put_back(groups):
             self._add(str(self._next), group)
             if group[0].kind not in _UNNUMBERED:
                 self._next += 1
@@ -63,8 +63,10 @@ class StepList:
     def _add_steps_of_plan(self, checked: CheckResult, groups: list[_Group]) -> list[_Group]:
         """Add the steps that need more than the next number, and return the others."""
         session = self._session
-        self._add_progress(plan_progress.about_save(session, checked))
-        self._add_progress(plan_progress.about_upload(session))
+        if about_save := plan_progress.about_save(session, checked):
+            self._add_progress(about_save)
+            self._add_progress(plan_progress.about_upload(session))
+        self._next = RESTORE + 1
         if groups[0][0].kind == "renew identities":  # It completes the upload, and so shifts no number of the plan.
             self._add(f"{RESTORE}.1", groups[0])
             groups = groups[1:]
@@ -78,7 +80,8 @@ class StepList:
             groups = groups[end:]
         plans_put_back = session.has_new_servers and plan_progress.plans_sticky_disks(session)
         if "put data back" not in kinds and (checked.arrivals or plans_put_back):
-            self._add_progress(plan_progress.about_put_back(checked))
+            # The plan has one step for the data and the jobs.
+            (self.lines or self.earlier).append(Line(plan_progress.about_put_back(checked), "item"))
         return groups
 
     def _add_agent_step(self, checked: CheckResult, groups: Sequence[_Group]) -> None:
@@ -101,16 +104,16 @@ class StepList:
 
     def _add(self, number: str, group: _Group) -> None:
         step = group[0]
-        self.numbers.setdefault(step.kind, number)
+        for each in group:
+            self.numbers.setdefault(each.kind, number)
         match step.kind:
             case "caveat":
                 self._show(Line(step.text, "warning"))
             case "save data":
                 reminder = Line("If you have not saved the sticky data, save it NOW:", "warning")
                 self._show(reminder, self._session.sticky_script.command("save"))
-            case "put data back" if not step.command:
-                put_back = self._session.sticky_script.command("put-back")
-                self._show(numbered(number, "Put the saved data back:"), put_back)
+            case "put data back":
+                self._show_put_back(number, *group)
             case "unpack":
                 disks = counted(len(group), "saved disk")
                 nodes = listed(sorted({each.node for each in group}), MAX_LISTED)
@@ -126,6 +129,18 @@ class StepList:
         if command:
             self.lines.append(Line(command, "command"))
 
+    def _show_put_back(self, number: str, step: OperatorStep, repair: OperatorStep | None = None) -> None:
+        """Add the step for the saved data, with the repair that follows it. In a shell, they are one command."""
+        text = step.text if step.command else "Put the saved data back."
+        command = step.command or self._session.sticky_script.command("put-back")
+        # Without a list of saved disks, the script can fail although the jobs can be restarted.
+        if repair is not None and step.command and not remedy("same_repair"):
+            self._show(numbered(number, f"{text} {repair.text}"), f"{command} && {repair.command}")
+            return
+        self._show(numbered(number, text), command)
+        if repair is not None:
+            self._show(Line(repair.text, "item"), repair.command)
+
     def _show_with_long_commands(self, number: str, text: str, commands: Iterable[str]) -> None:
         """Add a step whose commands stand apart from the list, under a caption."""
         title = f"Step {number}"
@@ -140,6 +155,16 @@ def _group_steps(steps: Sequence[OperatorStep]) -> Iterator[_Group]:
             yield list(of_kind)
         else:
             yield from ([step] for step in of_kind)
+
+
+def _join_put_back(groups: Sequence[_Group]) -> list[_Group]:
+    """Give a repair the number of the step that puts the data back, if nothing comes between them."""
+    joined: list[_Group] = []
+    for group in groups:
+        if joined and (joined[-1][-1].kind, group[0].kind) == ("put data back", "repair"):
+            group = [*joined.pop(), *group]
+        joined.append(group)
+    return joined
 
 
 def _continues_plan(session: RestoreSession, checked: CheckResult, steps: Sequence[OperatorStep]) -> bool:

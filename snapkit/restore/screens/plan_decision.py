@@ -11,7 +11,7 @@ from snapkit.restore.planning.job_effect_types import JobEffect, unsaved_allocat
 from snapkit.restore.planning.object_effects import Effect
 from snapkit.restore.planning.plan_types import PlanContent
 from snapkit.restore.screens.plan_relocations import is_on_other_machines
-from snapkit.restore.screens.plan_table import is_purged, job_names, loses_logs
+from snapkit.restore.screens.plan_table import is_purged, job_names
 
 MAX_IN_PROMPT = 20  # jobs that lose data
 _NO_STOP = "No running job stops."
@@ -108,10 +108,8 @@ def about_undo(plan: PlanContent, *, skip_safety_save: bool) -> str:
     if plan.has_new_servers:
         return "The restore can't be undone while nodes run the backup's jobs." if plan.live.get("empty") else ""
     if restore_data_loss(plan):
-        return "You can undo the restore, but that brings back no logs or unsaved disks."
-    if plan.jobs and not any(loses_logs(job) for job in plan.jobs):
-        return "You can undo the restore."
-    return "You can undo the restore, but that brings back no deleted logs."
+        return "You can undo the restore, but that brings back no unsaved disks."
+    return "You can undo the restore."
 
 
 def data_loss(jobs: Sequence[JobEffect], action: str) -> str:

@@ -27,6 +27,7 @@ def plans_sticky_disks(session: RestoreSession) -> bool:
 
 
 def about_save(session: RestoreSession, checked: CheckResult) -> str:
+    """Return what is known of the save, or "" if no sticky disk is known."""
     assert checked.workloads is not None
     unsaved = unsaved_jobs(session, checked.workloads)
     saved = saved_disks(session)
@@ -37,9 +38,7 @@ def about_save(session: RestoreSession, checked: CheckResult) -> str:
         return f"Done: {fact}."
     if not unsaved and knows_all_disks(session):
         return "Done: the script has found no sticky disk that is newer than the backup."
-    if unsaved or plans_sticky_disks(session):
-        return "Not confirmed: snapkit knows of no saved sticky disk."
-    return "Done for the backup's jobs: the plan lists no sticky disk to save. snapkit can't see newer jobs."
+    return "Not confirmed: snapkit knows of no saved sticky disk." if unsaved or plans_sticky_disks(session) else ""
 
 
 def about_upload(session: RestoreSession) -> str:

@@ -76,7 +76,8 @@ class _Phrase(NamedTuple):
 
 
 class _Footnotes:
-    def __init__(self, *, restart_lost: bool, has_new_servers: bool) -> None:
+    def __init__(self, *, restart_lost: bool, has_new_servers: bool, is_prompt: bool) -> None:
+        self._is_prompt = is_prompt
         self._letters: dict[str, str] = {}
         # On new servers, nothing is offered, and the numbered steps say when the jobs start.
         unless_asked = "" if has_new_servers else remedy("restart_after_upload")
@@ -86,7 +87,8 @@ class _Footnotes:
         texts = []
         for text, _, footnote in phrases:
             if footnote == _RESTART_NOTE:
-                footnote = f"{footnote} {self._how_to_restart}".strip()
+                # After a prompt, the command restarts these jobs, asks about them, or lists the step.
+                footnote = "" if self._is_prompt else f"{footnote} {self._how_to_restart}".strip()
             if footnote:
                 letter = self._letters.setdefault(footnote, ascii_lowercase[len(self._letters)])
                 text += f" ({letter})"
@@ -112,6 +114,7 @@ def job_table(
     restart_lost: bool = False,
     has_new_servers: bool = False,
     raise_index: bool = False,
+    is_prompt: bool = False,
 ) -> JobTable:
     """Return the table.
 
@@ -121,7 +124,7 @@ def job_table(
     most = sys.maxsize if whole else MAX_NAMES
     names = job_names(jobs)
     shown = sorted((job for job in jobs if job.is_affected or (every_job and job.running)), key=_urgency_sort_key)
-    footnotes = _Footnotes(restart_lost=restart_lost, has_new_servers=has_new_servers)
+    footnotes = _Footnotes(restart_lost=restart_lost, has_new_servers=has_new_servers, is_prompt=is_prompt)
     if len(shown) > MAX_ROWS and not whole:
         rows = list(_shared_rows(shown, names, footnotes, raise_index))
         return JobTable(("", "Jobs", "After", "Effect", "Data at risk"), rows, footnotes.lines(), is_folded=True)

@@ -12,7 +12,7 @@ from snapkit.checks.registry import Check
 from snapkit.errors import as_sentence
 from snapkit.findings import Finding, count_findings, is_count_exact, limit_findings
 from snapkit.restore.messages import CHECKS
-from snapkit.restore.planning.job_effect_findings import JOB_CHECKS, NEW_SERVERS
+from snapkit.restore.planning.job_effect_findings import JOB_CHECKS, NEW_SERVERS, POSTSTOP
 from snapkit.restore.planning.job_effect_prediction import DATA_LOST
 from snapkit.restore.planning.job_effect_types import JobEffect
 from snapkit.restore.planning.lock_out_warning import WOULD_UNDO
@@ -23,8 +23,9 @@ from snapkit.restore.screens.plan_table import job_names
 MAX_LISTED = 5  # objects or findings in one warning
 #: Nothing can be done about it before the restore. The outcome reports it as `check.index`.
 WATCHERS = "preflight.watchers"
-#: Their messages name the node, and their location would only add its ID.
-_WITH_NODE_NAME = (
+#: Their messages name the node or the jobs, so their location would add nothing.
+_WITH_NAMES = (
+    POSTSTOP,
     "preflight.node-vanishes",
     "preflight.node-secret",
     "preflight.node-ghost",
@@ -71,7 +72,7 @@ def warning_lines(warnings: Iterable[Finding], backup: str) -> Iterator[Line]:
             yield Line(shell_line(["chmod", "600", "--", backup]), "command")
             continue
         for finding in group[:MAX_LISTED]:
-            text = finding.message if finding.check in _WITH_NODE_NAME else finding.located
+            text = finding.message if finding.check in _WITH_NAMES else finding.located
             text = as_sentence(text, capital=False)
             yield Line(f"Note: {text}") if finding.severity == "note" else Line(text, "warning")
         yield from _rest_and_advice(group)
