@@ -186,6 +186,8 @@ def _fault_of_new_version(cluster: ClusterState, job: Job, allocs: Sequence[Allo
     if not evals or not evals[0].failed:
         return None
     for group in job.TaskGroups or ():
+        if group.Name in cluster.spare_groups(job):
+            continue
         if unplaced := cluster.placement.fault(job, group, evals[:1]):
             return f"{version} can't start: {unplaced.summary}", unplaced
     return None

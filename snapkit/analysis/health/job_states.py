@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.theme import tone_of
 from snapkit.analysis.health.faults import Fault
+from snapkit.analysis.health.reason_text import reason
 from snapkit.errors import as_sentence
 
 #: The states of a job, the worst first.
@@ -25,7 +26,7 @@ class JobHealth(NamedTuple):
     #: Whether its current version does its work. None: the snapshot can't tell, for example during a deployment.
     works: bool | None = False
     faults: tuple[Fault, ...] = ()  # why it does not work, the worst first
-    notes: tuple[Fault, ...] = ()  # restarts and rollbacks, which a job that works can have, too
+    notes: tuple[Fault, ...] = ()  # restarts, rollbacks and spare groups, which a job that works can have, too
     missing: float = 0  # the share of its desired allocations that does not work
     is_down: bool = False  # whether it should run all the time, and no allocation does
     awaits_promotion: bool = False  # whether all its allocations run, and only healthy canaries have the new version
@@ -61,6 +62,13 @@ class JobHealth(NamedTuple):
     def note(self) -> str:
         """The notes in full sentences, or ""."""
         return " ".join(note.detail for note in self.notes)
+
+    def with_notes(self, notes: tuple[Fault, ...]) -> JobHealth:
+        """Return it with notes, which its reason mentions. They have their own sentences."""
+        if not notes:
+            return self
+        why = reason(self.why, *(note.summary for note in notes))
+        return self._replace(why=why, notes=notes, sentences=self.description)
 
 
 def state_word(state: str) -> str:

@@ -17,18 +17,26 @@ from snapkit._internal.model.nodes import Node
 from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import constraints_of, resolve
-from snapkit.analysis.health.desired_allocations import Slot, collected_failure, is_retired, slots, why_not_scheduled
+from snapkit.analysis.health.desired_allocations import (
+    NOT_PLACED,
+    Slot,
+    collected_failure,
+    is_retired,
+    slots,
+    why_not_scheduled,
+)
 from snapkit.analysis.health.faults import Fault, Kind
 from snapkit.analysis.health.reason_text import name_or_count, reason
 from snapkit.analysis.health.task_failures import SLOW
 
 JUST_CHANGED = 2 * SECOND  # the time after a change to a node or a job in which Nomad writes its evaluations
+NO_RESULT = "ended, with no result on record"
 
 
 def all_slots(cluster: ClusterState, job: Job, group: JobGroup, allocs: Sequence[Alloc]) -> list[Slot]:
     """Return `slots()`, corrected by what the nodes and the job's summary show."""
     found = slots(cluster, job, group, allocs)
-    if cluster.snapshot._lacks_records:
+    if cluster.snapshot._lacks_records or group.Name in cluster.spare_groups(job):
         return found
     if job.is_batch:
         found = _with_collected_results(cluster, job, group, found)
@@ -123,7 +131,14 @@ def _with_collected_results(cluster: ClusterState, job: Job, group: JobGroup, fo
     collected = cluster.collected(job, group)
     completed, failed = collected.Complete, collected.Failed + collected.Lost
     has_version_run = cluster.summary_of(job).ModifyIndex > job.JobModifyIndex
-    if not (completed or failed) or not has_version_run or cluster.has_pending_eval(job.key):
+    if not has_version_run or cluster.has_pending_eval(job.key):
+        return found
+    if job.is_system and job.has_completed and not (completed or failed):
+        # `nomad system reconcile summaries` forgets the collected allocations, and counts them as queued.
+        detail = "The job has ended, and Nomad has no record of whether its allocations succeeded."
+        fault = Fault(Kind.COLLECTED, NO_RESULT, detail, group=group.Name, has_full_detail=True)
+        return [Slot("unknown", NO_RESULT, faults=(fault,)) if slot.why == NOT_PLACED else slot for slot in found]
+    if not (completed or failed):
         return found
     unplaced = [slot for slot in found if slot.alloc is None][: cluster.summary_of(job).group(group.Name).Queued]
     gaps = len(found) - len(recorded)

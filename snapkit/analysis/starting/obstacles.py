@@ -96,6 +96,8 @@ class StartCheck:
 
     def obstacles(self, job: Job, group: JobGroup, count: int, likely: Sequence[Node] = ()) -> list[Obstacle]:
         """Return what keeps `count` allocations from running at once. To save time, `likely` nodes are tried first."""
+        if group.Name in self._cluster.spare_groups(job):
+            return []
         wanted = 1 if job.is_system else count
         if has_own_host_volumes(group):
             singles = (single_allocation(group, f"[{index}]") for index in range(wanted))

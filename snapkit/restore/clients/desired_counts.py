@@ -92,6 +92,9 @@ class Goals:
         """Return the goal of a job from the API that was written since the snapshot."""
         earlier = self.jobs.get(job.key)
         groups = [group for group in job.TaskGroups or () if group.Count > 0]
+        if job.is_system:  # Only the snapshot shows which groups fit a node, and one of them must.
+            placed = {name for name, _ in earlier.places} if earlier else set()
+            groups = [group for group in groups if group.Name in placed] or groups[:1]
         places = [(group.Name, "") for group in groups for _ in range(1 if job.is_system else group.Count)]
         ran, unproven = (earlier.ran, earlier.unproven) if earlier else (0, 0)
         return JobGoal(job.JobModifyIndex, job.is_system, tuple(places), ran, unproven)

@@ -133,6 +133,7 @@ def test_a_collected_failure_is_not_blamed_for_a_node_that_joined_later(joined, 
 # -- batch and sysbatch jobs
 
 COLLECTED = "an allocation failed, and was garbage-collected"
+NO_RESULT = "ended, with no result on record"
 UNKNOWN_ORDER = "2 allocations finished and 2 failed, in an unknown order; they were garbage-collected"
 
 
@@ -146,11 +147,31 @@ UNKNOWN_ORDER = "2 allocations finished and 2 failed, in an unknown order; they 
         ({}, {"Failed": 2}, ("failed", COLLECTED)),
         ({"Version": 1}, {"Complete": 2, "Failed": 2}, ("unknown", UNKNOWN_ORDER)),
         ({"Version": 1, "JobModifyIndex": 60}, {"Complete": 2}, ("waiting", "no allocation placed yet")),
-        ({}, {}, ("waiting", "no allocation placed yet")),
+        ({"JobModifyIndex": 50}, {}, ("waiting", "no allocation placed yet")),
+        ({}, {"Queued": 2}, ("unknown", NO_RESULT)),
+        ({}, {}, ("unknown", NO_RESULT)),
     ],
 )
 def test_the_summary_has_the_results_of_collected_allocations(spec, counts, expected):
     assert judged(jobs=[job(Type="sysbatch", Status="dead") | spec], job_summaries=summary(**counts)) == expected
+
+
+SCHEDULE = {"Enabled": True, "Spec": "0 4 * * *", "ProhibitOverlap": True}
+
+
+def test_a_run_whose_summary_was_reconciled_raises_no_alarm_for_its_parent():
+    run = job(ID="web/periodic-1", ParentID="web", Type="sysbatch", Status="dead", SubmitTime=NOW - 9 * MINUTE)
+    summaries = [summary(Queued=2)[0] | {"JobID": run["ID"]}, summary()[0] | {"Children": {"Dead": 1}}]
+    found = judged(jobs=[job(Type="sysbatch", Periodic=SCHEDULE), run], job_summaries=summaries)
+    assert found == ("scheduled", f"next run at 04:00 UTC; 1 earlier run {NO_RESULT}")
+
+
+@pytest.mark.parametrize("status", ["pending", "dead"])
+def test_only_a_run_that_has_not_ended_blocks_launches(status):
+    run = job(ID="web/periodic-1", ParentID="web", Type="sysbatch", Status=status, SubmitTime=NOW - 9 * MINUTE)
+    label, why = judged(jobs=[job(Type="sysbatch", Periodic=SCHEDULE), run | {"NodePool": "empty"}])
+    assert label == "waiting"
+    assert ("launches are skipped" in why) is (status == "pending")
 
 
 def test_a_sysbatch_job_that_still_lacks_a_node_has_not_finished():
@@ -208,6 +229,22 @@ def test_an_allocation_without_events_is_down_after_its_planned_wait(allocs, why
     label, found = judged(allocs=allocs)
     assert found.startswith(why)
     assert label == ("deploying" if why == STARTING else "down")
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_sidecar", "label"),
+    [
+        ("batch", False, "healthy"),
+        ("sysbatch", False, "healthy"),
+        ("batch", True, "waiting"),
+        ("service", False, "down"),
+    ],
+)
+def test_the_prestart_task_of_a_batch_job_may_take_long(kind, is_sidecar, label):
+    lifecycles = {"TaskLifecycles": {"fetch": {"Hook": "prestart", "Sidecar": is_sidecar}}}
+    tasks = RECEIVED | {"fetch": {"State": "running"}}
+    preparing = alloc(TaskStates=tasks, AllocatedResources=lifecycles, Job=job(Type=kind))
+    assert judged(jobs=[job(Type=kind)], allocs=[preparing])[0] == label
 
 
 # -- work without an evaluation
