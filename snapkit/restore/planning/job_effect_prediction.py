@@ -426,7 +426,7 @@ def _still_runs(alloc: Alloc, now: ClusterState) -> bool:
 
 
 def _has_poststop_task(alloc: Alloc) -> bool:
-    return any(task.hook == "poststop" for task in alloc.group.Tasks or ())
+    return any(task.hook == "poststop" for task in alloc.group.tasks)
 
 
 def _csi_volumes(alloc: Alloc) -> list[str]:
