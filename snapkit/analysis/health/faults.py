@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 from snapkit.errors import as_sentence
 
+MAX_FAULTS = 5  # that a job keeps of one kind in one task. On a thousand nodes, each can have its own text
+
 
 class Kind(StrEnum):
     """A way in which a job fails. Each has an entry in `investigate/why/fault_facts.py`."""

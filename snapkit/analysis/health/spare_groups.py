@@ -33,9 +33,10 @@ def _has_work(cluster: ClusterState, job: Job, group: JobGroup) -> bool:
     collected = cluster.collected(job, group)
     if job.is_batch and (collected.Complete or collected.Failed or collected.Lost):
         return True
-    # Nomad does not start a completed job again for a node that joins.
     nodes = cluster.placement.intended_nodes(job, group)
-    return any(node.CreateIndex <= job.JobModifyIndex or not job.has_completed for node in nodes)
+    if job.has_completed:  # Nomad does not start it again for a node that joins.
+        nodes &= cluster.placement.index.joined_by(job.JobModifyIndex)
+    return bool(nodes)
 
 
 def _spare_note(cluster: ClusterState, job: Job, group: JobGroup) -> Fault:

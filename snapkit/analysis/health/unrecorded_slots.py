@@ -9,27 +9,19 @@ Source: gcEval in nomad/core_sched.go, and scheduler/reconciler/reconcile_node.g
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import islice
 
-from snapkit._internal.display.text import counted, listed
+from snapkit._internal.display.text import counted
 from snapkit._internal.model.allocations import Alloc
 from snapkit._internal.model.jobs import Job, JobGroup
-from snapkit._internal.model.nodes import Node
-from snapkit._internal.time_units import SECOND
 from snapkit.analysis.health.cluster_state import ClusterState
-from snapkit.analysis.health.constraints import constraints_of, resolve
-from snapkit.analysis.health.desired_allocations import (
-    NOT_PLACED,
-    Slot,
-    collected_failure,
-    is_retired,
-    slots,
-    why_not_scheduled,
-)
-from snapkit.analysis.health.faults import Fault, Kind
-from snapkit.analysis.health.reason_text import name_or_count, reason
+from snapkit.analysis.health.constraints import constraints_of
+from snapkit.analysis.health.desired_allocations import NOT_PLACED, Slot, collected_failure, slots, why_not_scheduled
+from snapkit.analysis.health.faults import MAX_FAULTS, Fault, Kind
+from snapkit.analysis.health.node_index import NodeSet
+from snapkit.analysis.health.reason_text import reason
 from snapkit.analysis.health.task_failures import SLOW
 
-JUST_CHANGED = 2 * SECOND  # the time after a change to a node or a job in which Nomad writes its evaluations
 NO_RESULT = "ended, with no result on record"
 
 
@@ -51,54 +43,62 @@ def all_slots(cluster: ClusterState, job: Job, group: JobGroup, allocs: Sequence
 
 
 def _lost_node_slots(
-    cluster: ClusterState, job: Job, group: JobGroup, found: Sequence[Slot], unserved: Sequence[Node]
+    cluster: ClusterState, job: Job, group: JobGroup, found: Sequence[Slot], unserved: NodeSet
 ) -> list[Slot]:
-    """Return a slot for each node that is still down, and whose lost allocation Nomad has collected."""
-    down = [node for node in unserved if node.is_terminal and not is_retired(node)]
+    """Return the slots for the nodes that are still down, and whose lost allocations Nomad has collected."""
+    down = unserved and unserved & cluster.down_nodes
     if not down or not _nodes_of(found):  # A job that runs nowhere has its reason already.
         return []
-    down = [node for node in down if _may_have_run(cluster, job, node)]
-    down.sort(key=lambda node: node.since, reverse=True)
-    faults = [Fault(Kind.NODE_LOST, cluster.describe_outage(node), group=group.Name) for node in down]
-    return [Slot("failed", fault.summary, faults=(fault,)) for fault in faults[: cluster.collected(job, group).Lost]]
+    down &= _may_have_run(cluster, job)
+    count = min(down.bit_count(), cluster.collected(job, group).Lost)
+    if not count:
+        return []
+    lost = sorted(cluster.placement.index.nodes(down), key=cluster.down_since, reverse=True)[:count]
+    faults = [Fault(Kind.NODE_LOST, cluster.describe_outage(node), group=group.Name) for node in lost[:MAX_FAULTS]]
+    *others, last = (Slot("failed", fault.summary, faults=(fault,)) for fault in faults)
+    return [*others, last._replace(copies=count - len(others), lost_nodes=lost)]
 
 
 def _skipped_node_slots(
-    cluster: ClusterState, job: Job, group: JobGroup, found: Sequence[Slot], unserved: Sequence[Node]
+    cluster: ClusterState, job: Job, group: JobGroup, found: Sequence[Slot], unserved: NodeSet
 ) -> list[Slot]:
-    """Return a slot for each ready node that should run a system job. `unserved`: the feasible nodes without one."""
+    """Return the slot for the ready nodes that should run a system job. `unserved`: the feasible nodes without one."""
     nodes = _skipped_nodes(cluster, job, group, unserved)
-    count = len(nodes) - sum(slot.alloc is None for slot in found)  # these have a reason already
+    count = nodes.bit_count() - sum(slot.alloc is None for slot in found)  # these have a reason already
     if count <= 0:
         return []
     due = cluster.due_evals(job.key)
     if due and not cluster.is_paused and cluster.longest_wait(due) <= SLOW:
         return []
-    names = [node.Name for node in nodes]
-    summary = f"no allocation on {name_or_count(names, 'node')}"
-    detail = f'Task group "{group.Name}" has no allocation on {listed(names, 4)}, although it may run there.'
+    names = [node.Name for node in islice(cluster.placement.index.nodes(nodes), 4)]
+    more = nodes.bit_count() - len(names)
+    summary = f"no allocation on {names[0] if len(names) == 1 else counted(nodes.bit_count(), 'node')}"
+    where = ", ".join(names) + (f" and {more:,} more" if more else "")
+    detail = f'Task group "{group.Name}" has no allocation on {where}, although it may run there.'
     if cluster.is_paused or due:
         fault = Fault(Kind.UNPLACED, reason(summary, why_not_scheduled(cluster, job)), detail)
-    elif cluster.collected(job, group).Failed and any(_may_have_run(cluster, job, node) for node in nodes):
+    elif cluster.collected(job, group).Failed and nodes & _may_have_run(cluster, job):
         detail += " An allocation of the group failed, and Nomad has garbage-collected it."
         fault = Fault(Kind.COLLECTED, summary, detail, has_full_detail=True)
     else:
         fault = Fault(Kind.UNPLACED, summary, detail, has_full_detail=True, lacks_evaluation=True)
     state = "failed" if fault.kind == Kind.COLLECTED else "waiting"
-    return [Slot(state, fault.summary, faults=(fault._replace(group=group.Name),))] * count
+    return [Slot(state, fault.summary, faults=(fault._replace(group=group.Name),), copies=count)]
 
 
-def _skipped_nodes(cluster: ClusterState, job: Job, group: JobGroup, unserved: Sequence[Node]) -> list[Node]:
+def _skipped_nodes(cluster: ClusterState, job: Job, group: JobGroup, unserved: NodeSet) -> NodeSet:
     """Return the nodes on which an evaluation would try to place a system job."""
-    nodes = [node for node in unserved if node.is_ready and node.StatusUpdatedAt * SECOND < cluster.now - JUST_CHANGED]
+    nodes = unserved and unserved & cluster.settled_nodes
     if not nodes or not _is_feasibility_known(job, group):
-        return []
+        return 0
+    index = cluster.placement.index
     for constraint in constraints_of(job, group):
         if constraint.operand == "distinct_property":  # Every limit allows one allocation for each value.
-            users = {alloc.NodeID for alloc in cluster.allocs_of.get(job.key, ()) if alloc.DesiredStatus == "run"}
-            used = {resolve(constraint.left, cluster.nodes[id]) for id in users & cluster.nodes.keys()}
-            by_value = {resolve(constraint.left, node): node for node in nodes}
-            nodes = [node for value, node in by_value.items() if value is not None and value not in used]
+            allocs = cluster.allocs_of.get(job.key, ())
+            users = index.with_ids(alloc.NodeID for alloc in allocs if alloc.DesiredStatus == "run")
+            by_value = index.by_value(constraint.left)
+            unused = [each & nodes for value, each in by_value.items() if value is not None and not each & users]
+            nodes = index.with_ids(index.first(each).ID for each in unused if each)
     return nodes
 
 
@@ -115,9 +115,9 @@ def _nodes_of(found: Sequence[Slot]) -> set[str]:
     return {slot.alloc.NodeID for slot in found if slot.alloc is not None}
 
 
-def _may_have_run(cluster: ClusterState, job: Job, node: Node) -> bool:
-    """Whether a node joined before an allocation of a job last changed its status."""
-    return node.CreateIndex <= cluster.summary_of(job).ModifyIndex
+def _may_have_run(cluster: ClusterState, job: Job) -> NodeSet:
+    """Return the nodes that joined before an allocation of a job last changed its status."""
+    return cluster.placement.index.joined_by(cluster.summary_of(job).ModifyIndex)
 
 
 # -- batch and sysbatch jobs
@@ -143,8 +143,8 @@ def _with_collected_results(cluster: ClusterState, job: Job, group: JobGroup, fo
     unplaced = [slot for slot in found if slot.alloc is None][: cluster.summary_of(job).group(group.Name).Queued]
     gaps = len(found) - len(recorded)
     if job.is_system:
-        nodes = cluster.placement.feasible_nodes(job, group, without=_nodes_of(found))
-        gaps = sum(_may_have_run(cluster, job, node) and (node.is_ready or not recorded) for node in nodes)
+        nodes = cluster.placement.feasible_nodes(job, group, without=_nodes_of(found)) & _may_have_run(cluster, job)
+        gaps = (nodes & cluster.placement.index.ready if recorded else nodes).bit_count()
     gaps = max(gaps - len(unplaced), 0 if recorded or unplaced else 1)
     # The summary adds up all versions and all attempts, so a success may have followed a failure, or preceded it.
     if gaps and completed and failed and (job.Version > 0 or completed + failed > gaps):
@@ -152,6 +152,6 @@ def _with_collected_results(cluster: ClusterState, job: Job, group: JobGroup, fo
         fault = Fault(Kind.COLLECTED, reason(why, "they were garbage-collected"), group=group.Name)
         return [*recorded, *unplaced, Slot("unknown", fault.summary, faults=(fault,))]
     fault = collected_failure(group)
-    results = [Slot("failed", fault.summary, faults=(fault,))] * min(failed, gaps)
-    results += [Slot("finished")] * min(completed, gaps - len(results))
-    return [*recorded, *unplaced, *results]
+    failures = Slot("failed", fault.summary, faults=(fault,), copies=min(failed, gaps))
+    successes = Slot("finished", copies=min(completed, gaps - failures.copies))
+    return [*recorded, *unplaced, *(slot for slot in (failures, successes) if slot.copies)]

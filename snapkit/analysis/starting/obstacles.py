@@ -32,8 +32,8 @@ from snapkit.analysis.access.task_reads import (
 from snapkit.analysis.health.cluster_state import ClusterState
 from snapkit.analysis.health.constraints import Constraint, resolve
 from snapkit.analysis.health.feasibility import Check, Feasibility, Need
+from snapkit.analysis.health.node_index import NodeIndex
 from snapkit.analysis.health.resources import CORES, PORT, UNITS, capacity, is_reserved
-from snapkit.analysis.starting.node_classes import NodeClasses
 from snapkit.analysis.starting.per_alloc import has_own_host_volumes, single_allocation
 
 _NOMAD_SECRET = pack("Provider") + pack("nomad")  # in a packed secret block
@@ -66,7 +66,7 @@ class StartCheck:
         self._cluster = cluster
         self._nodes = list(cluster.nodes.values() if nodes is None else nodes)
         self._node_ids = {node.ID for node in self._nodes}
-        self._classes = NodeClasses(self._nodes)
+        self._index = cluster.placement.index if nodes is None else NodeIndex(self._nodes)
         # Many task groups need the same.
         self._fitting: dict[bytes, list[Node]] = {}
         self._placements: dict[tuple[bytes, int], Obstacle | None] = {}
@@ -121,7 +121,7 @@ class StartCheck:
 
     def _nodes_to_check(self, demand: Demand) -> Iterator[Node]:
         """Yield the nodes that are worth a check. It is lazy, because most jobs fit on the nodes that they run on."""
-        yield from self._classes.sample(demand.feasibility.job, demand.feasibility.constraints)
+        yield from self._index.sample(demand.feasibility.job, demand.feasibility.constraints)
 
     def _placement_obstacle(self, demand: Demand, wanted: int, likely: Iterable[Node]) -> Obstacle | None:
         # For each distinct_hosts and distinct_property, its values on the nodes that fit.
