@@ -51,7 +51,6 @@ def _scan_with_re2(content: Buffer, offsets: array[int], queries: Sequence[Query
 
 def _keep_matching(strings: Any, numbers: Any, patterns: Sequence[str]) -> tuple[Any, Any]:
     """Return the strings of an Arrow array that match all RE2 patterns, and their numbers."""
-    import numpy as np
     import pyarrow as pa
     import pyarrow.compute as pc
 
@@ -60,5 +59,6 @@ def _keep_matching(strings: Any, numbers: Any, patterns: Sequence[str]) -> tuple
             break
         with suppress(pa.ArrowInvalid):  # RE2 rejects the pattern as too large
             matches = pc.match_substring_regex(strings, pattern)
-            strings, numbers = strings.filter(matches), numbers[np.asarray(matches)]
+            positions = pc.indices_nonzero(matches).to_pylist()  # A conversion to NumPy would import pandas.
+            strings, numbers = strings.filter(matches), numbers[positions]
     return strings, numbers
