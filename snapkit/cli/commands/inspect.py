@@ -47,7 +47,7 @@ def inspect(file: File, identity: Identity = None, json_: Json = False) -> None:
         _print_inspected(container, stats, [record_type(byte).table for byte, _ in tallies])
     note(*(describe_warning(warning) for warning in container.warnings if warning.is_packing))
     for byte in sorted(framer.tallies.keys() - BY_BYTE.keys()):
-        advice = "It is from Nomad Enterprise or a newer release. Its text is masked; --reveal shows it."
+        advice = "It is from Nomad Enterprise or a newer release. `snapkit show` lists its records, with masked text."
         note(f"record type {type_name(byte)} is unknown. {advice}")
 
 
