@@ -16,6 +16,7 @@ class JournalStep(StrEnum):
     UPLOAD = "upload"
     READ_BACK = "read-back"  # reads the state of the cluster after an ambiguous response to the upload
     UNCLEAR = "unclear"  # that state is not the uploaded one, or is unreadable
+    SEEN = "processes-seen"  # has the unknown allocations whose processes the operator has seen
     CHECK = "check"
     RENEW_IDENTITIES = "renew-identities"  # has the nodes that have accepted the request
     IDENTITIES_RENEWED = "identities-renewed"  # has those that have shown a new identity

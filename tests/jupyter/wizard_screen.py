@@ -5,7 +5,8 @@ from snapkit.jupyter.wizard import RestoreWizard
 
 def controls(steps: RestoreWizard) -> list[str]:
     """Return the buttons and fields that are visible."""
-    names = ("token", "plan_button", "go_on_button", "restart_button", "confirm", "restore_button", "back_button")
+    names: tuple[str, ...] = ("token", "plan_button", "go_on_button", "restart_button", "seen_button")
+    names += ("confirm", "restore_button", "back_button")
     return [name for name in names if getattr(steps, name).layout.display != "none"]
 
 

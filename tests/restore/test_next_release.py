@@ -2,16 +2,20 @@
 
 import json
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 import snapkit
 from snapkit.restore.clients import liveness
+from snapkit.restore.journal import not_seen_running, read
 from snapkit.restore.outcome.next_steps import next_steps
 from snapkit.restore.sticky_disks.arrival import Arrival
 from snapkit.restore.sticky_disks.disk_list import DiskRecord, SavedDisk
+from snapkit.runbooks.verdict import StepFailedError
 from tests.cli import run
 from tests.conftest import ROOT
+from tests.jupyter.wizard_screen import controls
 from tests.restore.recovery import FOLLOWS
 from tests.restore.restoring import CONFIRM, FRIDAY, found
 from tests.support.series_2_1 import of_2_1
@@ -63,17 +67,83 @@ def test_on_an_untested_release_the_restore_goes_on_without_the_raise(serve):
     assert "--raise-index" not in json.dumps(outcome["NextSteps"])
 
 
-def test_unknown_jobs_keep_a_restore_open_until_the_operator_accepts_them(serve, monkeypatch):
+ACCEPT = ("--accept", "check.job-unknown")
+SEEN = "The operator, not snapkit, has seen the processes of default/node-exporter, "
+
+
+@pytest.fixture
+def silent(serve, monkeypatch):
+    """A cluster whose clients don't respond."""
+
     def inconclusive(_, allocations, __):
         return {each.ID: liveness.Observation("silent") for each in allocations}
 
-    serve(FRIDAY, "2.4.0")
     monkeypatch.setattr(liveness._NomadClient, "observe", inconclusive)
+    return serve(FRIDAY, "2.4.0")
+
+
+def test_unknown_jobs_keep_a_restore_open_until_the_operator_accepts_them(silent):
     ran = restore(CONFIRM)
     assert (ran.status, "--accept check.job-unknown" in ran.out) == (1, True), ran
     again = run(*RESUME)
     assert (again.status, len(json.loads(again.out)["NextSteps"])) == (1, 1)
-    assert run(*RESUME, "--accept", "check.job-unknown").status == 0
+    for options in (ACCEPT, (), ACCEPT):
+        ran = run(*RESUME, *options)
+        assert (ran.status, SEEN in ran.out) == (0, True), ran
+    assert SEEN in " ".join(run(*RESUME[:-1]).out.split())
+    assert [line.step for line in read("j")].count("processes-seen") == 1
+    assert not_seen_running(Path("j")), "The next restore must not take them for running."
+
+
+def test_an_acceptance_covers_only_the_allocations_of_the_previous_outcome(silent):
+    ran = restore(CONFIRM, *ACCEPT)
+    assert (ran.status, "An earlier acceptance" in ran.out) == (1, True), ran
+    assert run(*RESUME).status == 1
+    assert run(*RESUME, *ACCEPT).status == 0
+    silent.put(f"/v1/allocation/{running(silent, 'web')}/stop", {}, namespace="shop")
+    for options in (ACCEPT, ()):
+        outcome = json.loads(run(*RESUME, *options).out)
+        assert ["shop/web on the nodes" in step["Text"] for step in outcome["NextSteps"]] == [True]
+    assert run(*RESUME, *ACCEPT).status == 0
+
+
+def running(client, job):
+    stubs = client.get("/v1/allocations", namespace="*").value
+    return next(each["ID"] for each in stubs if (each["JobID"], each["ClientStatus"]) == (job, "running"))
+
+
+def test_a_click_in_the_wizard_holds_for_a_new_kernel_and_for_the_shell(silent):
+    pytest.importorskip("ipywidgets")
+    restore(CONFIRM)
+    wizard = snapkit.RestoreWizard(silent, FRIDAY, "j", timeout=0)
+    assert f"click “{wizard.seen_button.description}”" in wizard.outcome_view.value
+    assert (wizard.outcome.ok, "seen_button" in controls(wizard)) == (False, True)
+    wizard.seen_button.click()
+    wizard.go_on_button.click()
+    for each in (wizard, snapkit.RestoreWizard(silent, FRIDAY, "j", timeout=0)):
+        assert (each.outcome.ok, "seen_button" in controls(each), SEEN in each.message.value) == (True, False, True)
+    assert run(*RESUME).status == 0
+
+
+def test_the_runbooks_take_an_acceptance_only_in_a_later_run(silent):
+    def restore_cluster(accept):
+        runbook = snapkit.RestoreCluster(backup=FRIDAY, **parameters)
+        runbook.connect(), runbook.choose_backup(), runbook.plan(accept), runbook.restore()
+        return runbook.restart_jobs()
+
+    def undo_restore(accept):
+        runbook = snapkit.UndoRestore(accept=accept, **parameters)
+        runbook.connect(), runbook.plan(), runbook.roll_back()
+        return runbook.restart_jobs()
+
+    parameters = {"address": silent.address, "confirm": CONFIRM, "work": "work", "timeout": 0}
+    for runbook in (restore_cluster, undo_restore):
+        silent.put("/v1/namespace/newer", {"Name": "newer"})
+        with pytest.raises(StepFailedError, match="not confirmed as running: default/node-exporter"):
+            runbook("check.job-unknown")
+        for accept in ("check.job-unknown", ()):
+            verdict = runbook(accept)
+            assert (SEEN in verdict.outcome, verdict.todo) == (True, ())
 
 
 @pytest.mark.runs("always", cases=1)

@@ -8,6 +8,7 @@ import pytest
 
 import snapkit
 from snapkit.client.cluster_errors import ClusterTimeoutError
+from snapkit.runbooks.engine.timeline import Timeline
 from snapkit.runbooks.steps.servers import lost_jobs
 from snapkit.runbooks.steps.servers.backup_comparison import BackupComparison
 from snapkit.runbooks.verdict import StepFailedError
@@ -110,6 +111,71 @@ def test_a_silent_client_leaves_a_task_that_later_steps_keep(run, cluster):
     assert "with empty sticky disks" in task
     run.add_servers()
     assert task in run.finish().todo
+
+
+SEEN = "The operator, not snapkit, has seen the processes of default/db, default/web."
+
+
+@pytest.fixture
+def on_2_0_6(cluster):
+    """No client shows a process, and none has reported a start since the state was read."""
+    cluster.hides_secrets = True
+    for each in cluster.allocs.values():
+        each["TaskStates"]["t"]["Events"] = []
+
+
+@pytest.fixture
+def hiding(run, on_2_0_6):
+    run.note_write("Wrote peers.json.")
+    return run
+
+
+def test_the_work_directory_remembers_whose_processes_were_seen(hiding, cluster):
+    (task,) = hiding.check().todo
+    assert "default/db (00000001 on n1), default/web (00000000 on n0). If they all run, run all cells again" in task
+    assert hiding.check("check.job-unknown").status == "ok"
+    file = hiding._timeline.file
+    hiding._timeline = Timeline()  # as in a new kernel
+    hiding._timeline.file = file
+    verdict = hiding.check()
+    assert (verdict.status, SEEN in verdict.outcome, cluster.writes) == ("ok", True, [])
+    hiding.note_write("Wrote peers.json for another outage.")
+    assert hiding.check("check.job-unknown").status == "warning"
+
+
+def test_an_acceptance_in_advance_counts_neither_in_the_step_nor_in_the_summary(hiding):
+    (task,) = hiding.check("check.job-unknown").todo
+    hiding.add_servers()
+    assert "An earlier acceptance" in task
+    assert any("have not confirmed" in each for each in hiding.finish().todo)
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_after_a_recovery_by_hand_the_first_check_takes_an_acceptance(run, cluster, on_2_0_6, is_silent):
+    cluster.silent = {"n1"} if is_silent else set()
+    assert run.check("check.job-unknown").status == ("warning" if is_silent else "ok")
+    assert SEEN in run.check("check.job-unknown").outcome
+
+
+def test_an_acceptance_that_is_left_in_the_cell_does_not_cover_a_new_allocation(hiding, cluster):
+    hiding.check(), hiding.check("check.job-unknown")
+    cluster.allocs[WEB]["ClientStatus"], cluster.allocs[WEB]["DesiredStatus"] = "complete", "stop"
+    cluster.allocs[cluster._place("web", "web.g[0]", "n1")]["TaskStates"]["t"]["Events"] = []
+    (task,) = hiding.check("check.job-unknown").todo
+    assert ("default/web (00000003 on n1)" in task, "default/db" in task) == (True, False)
+
+
+def test_a_task_that_is_reported_as_down_is_no_success_although_it_was_seen(hiding, cluster):
+    hiding.check(), hiding.check("check.job-unknown")
+    cluster.allocs[WEB]["TaskStates"]["t"]["State"] = "pending"
+    (task,) = hiding.check("check.job-unknown").todo
+    assert f"the task t, which is not running, see `nomad alloc status -namespace=default {WEB}`" in task
+
+
+def test_another_check_is_refused_before_the_first_step():
+    for runbook in (snapkit.LostQuorum, snapkit.ServerWillNotStart):
+        with pytest.raises(snapkit.SnapshotError, match=r"no check 'check\.job-lost' to accept"):
+            runbook.from_parameters({"accept": "check.job-lost"})
 
 
 def test_a_failed_read_does_not_fail_the_recovery(run, cluster, monkeypatch):

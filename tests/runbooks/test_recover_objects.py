@@ -11,6 +11,7 @@ import pytest
 
 import snapkit
 from snapkit import Client
+from snapkit.restore.clients import liveness
 from snapkit.runbooks.steps.suggested_objects import objects_line
 from snapkit.runbooks.verdict import Code, StepFailedError
 from tests.conftest import path_of
@@ -129,6 +130,23 @@ def summary_of(client, objects, overwrite=False, backup=FRIDAY):
     run.plan(objects, overwrite)
     run.recover(), run.check(), run.wait_for_jobs()
     return run.finish()
+
+
+def test_the_operator_can_confirm_a_job_whose_client_does_not_respond(client, monkeypatch):
+    def wait_for_jobs(accept):
+        run = snapkit.RecoverObjects(address=client.address, backup=FRIDAY, confirm=CONFIRM, work="work", timeout=0)
+        run.connect(), run.choose_backup(), run.list_missing()
+        run.plan("jobs/default/node-exporter", accept=accept), run.recover(), run.check()
+        return run.wait_for_jobs()
+
+    def silent(_, allocations, __):
+        return {each.ID: liveness.Observation("silent") for each in allocations}
+
+    monkeypatch.setattr(liveness._NomadClient, "observe", silent)
+    with pytest.raises(StepFailedError, match=r"Look for the processes of default/node-exporter.*An earlier accept"):
+        wait_for_jobs("check.job-unknown")
+    for accept in ("check.job-unknown", ()):
+        assert "The operator, not snapkit, has seen" in wait_for_jobs(accept).outcome
 
 
 def test_the_summary_stays_open_while_tokens_lack_a_recovered_role(client):

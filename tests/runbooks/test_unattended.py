@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 
@@ -112,14 +111,6 @@ def test_a_restore_fails_for_missing_data_but_not_for_a_reminder(restore, check,
     assert passes(run) == is_passed
     if is_passed:
         assert any("Look at db." in task for task in run.finish().todo)
-
-
-def test_a_second_run_that_accepts_unknown_jobs_finishes_the_restore(restore, monkeypatch):
-    unknown = replace(CHECKS["check.job-unknown"].finding("job db", "Look at db."), job=("default", "db"))
-    monkeypatch.setattr(procedure, "job_findings", lambda *_, **__: [unknown])
-    with pytest.raises(StepFailedError, match="not confirmed as running: default/db"):
-        restore(work="work")
-    assert passes(restore("check.job-unknown", work="work"))
 
 
 @pytest.mark.runs("ci")

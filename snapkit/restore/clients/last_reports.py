@@ -24,6 +24,8 @@ class LastReports:
     ended: Mapping[str, int] = field(default_factory=dict)  # by ID: when the end was reported, in Unix nanoseconds
     gone: Collection[str] = ()  # the IDs of the nodes that were down, or that the servers no longer listed
     stopping: Collection[str] = ()  # the IDs of the allocations that the servers had stopped, and that still ran
+    #: By ID: the time of the last event of an allocation with a task that waited for a start, as after a crash.
+    waiting: Mapping[str, int] = field(default_factory=dict)
 
 
 def last_reports(work: ClientWork | None, replaced: Snapshot | None, restored: Snapshot) -> LastReports:
@@ -33,17 +35,20 @@ def last_reports(work: ClientWork | None, replaced: Snapshot | None, restored: S
         running.update(allocations)
     ended = {}
     stopping = set()
+    waiting = {}
     for alloc in read(replaced, "allocs", Alloc) if replaced is not None else ():
         if alloc.has_exited:
             ended[alloc.ID] = alloc.ModifyTime
         elif alloc.is_stopping:
             stopping.add(alloc.ID)
+        elif not alloc.has_only_running_tasks and any(task.State == "pending" for task in alloc.lasting_tasks.values()):
+            waiting[alloc.ID] = alloc.last_event_time()
     gone: set[str] = set()
     if replaced is not None and replaced.meta.cluster_id == restored.meta.cluster_id:  # New servers know no node.
         present = {node.ID for node in read(replaced, "nodes", Node) if not node.is_terminal}
         if present:  # Otherwise the servers were cut off.
             gone = {node.ID for node in read(restored, "nodes", Node)} - present
-    return LastReports(running, ended, gone, stopping)
+    return LastReports(running, ended, gone, stopping, waiting)
 
 
 def client_work(snapshot: Snapshot, seen_idle: Mapping[str, int]) -> ClientWork:

@@ -34,6 +34,8 @@ class Entry:
     text: str
     ended: str = ""  # when it ended; empty if it never did, or if the release did not record that
     deleted_token: str = ""  # the name of the token that this write deleted
+    to_look_for: tuple[str, ...] = ()  # the IDs of the unknown allocations that a check has left to the operator
+    seen: tuple[str, ...] = ()  # the IDs of those whose processes the operator has seen
 
     @property
     def shown_time(self) -> str:
@@ -52,7 +54,9 @@ def _read_entry(stored: dict[str, Any]) -> Entry:
     if deleted_token is None:
         match = re.fullmatch(r'Deleted the token "(.*)" \(\w+\)\.', str(stored["text"]), re.DOTALL)
         deleted_token = match[1] if match else ""
-    return Entry(**values, ended=str(stored.get("ended", "")), deleted_token=str(deleted_token))
+    to_look_for, seen = (tuple(map(str, stored.get(name, ()))) for name in ("to_look_for", "seen"))
+    ended = str(stored.get("ended", ""))
+    return Entry(**values, ended=ended, deleted_token=str(deleted_token), to_look_for=to_look_for, seen=seen)
 
 
 class Timeline:

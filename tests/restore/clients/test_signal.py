@@ -90,3 +90,38 @@ def test_an_unknown_job_is_no_success(cluster, cause, monkeypatch):
     assert [(each.check, each.severity) for each in report.finding_list] == [("check.job-unknown", "error")] * 2
     assert (report.ok, report.state_ok, workloads.to_restart()) == (False, True, [])
     assert "unknown whether" in report.verdict
+
+
+@pytest.mark.parametrize(
+    ("hook", "is_sidecar", "state", "works"),
+    [
+        ("prestart", True, "pending", False),
+        ("poststart", True, "dead", False),
+        ("poststart", True, "running", True),
+        ("prestart", False, "dead", True),
+        ("poststart", False, "dead", True),
+        ("poststop", False, "pending", True),
+        ("poststop", True, "pending", True),
+    ],
+)
+def test_a_job_needs_its_sidecars_but_no_other_task_with_a_hook(cluster, hook, is_sidecar, state, works):
+    (alloc,) = cluster.add_job("mesh", ["n0"], tasks={"t": "running", "proxy": state})
+    cluster.allocs[alloc]["AllocatedResources"]["TaskLifecycles"] = {"proxy": {"Hook": hook, "Sidecar": is_sidecar}}
+    workloads = JobWatch(cluster, cluster.goals(), may_signal=True).read([("default", "mesh")])
+    findings = [(each.check, each.command) for each in job_findings(workloads, is_final=True)]
+    assert findings == ([] if works else [("check.job-down", f"nomad alloc status -namespace=default {alloc}")])
+
+
+def test_a_task_that_was_down_before_the_restore_needs_a_new_report(cluster):
+    cluster.hides_secrets = False
+    alive = next(iter(cluster.allocs))
+    reports = LastReports(running={alive}, waiting={alive: 3})
+    assert states(JobWatch(cluster, cluster.goals(), reports))["alive"] == "unknown"
+    assert states(JobWatch(cluster, cluster.goals(), reports, may_signal=True))["alive"] == "running"
+
+
+def test_what_the_operator_has_seen_never_outweighs_the_client(cluster):
+    goals, seen = cluster.goals(), set(cluster.allocs)
+    assert states(JobWatch(cluster, goals, seen=seen)) == {"alive": "running", "dead": "running"}
+    assert states(JobWatch(cluster, goals, seen=seen, may_signal=True)) == {"alive": "running", "dead": "lost"}
+    assert [each.job[1] for each in JobWatch(cluster, goals, seen=seen).read().to_restart(["dead"])] == ["dead"]

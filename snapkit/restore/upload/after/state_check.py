@@ -17,6 +17,7 @@ from snapkit.findings import Finding
 from snapkit.restore.clients.last_reports import ClientWork
 from snapkit.restore.journal_steps import JournalStep
 from snapkit.restore.messages import CHECKS
+from snapkit.restore.outcome.seen_processes import record_seen
 from snapkit.restore.planning.job_effect_prediction import DATA_LOST, deleted_data
 from snapkit.restore.planning.preflight_inputs import RegionServer, region_servers
 from snapkit.restore.planning.replication import compare_regions
@@ -41,6 +42,7 @@ def compare_state(session: RestoreSession, max_wait: float = inf) -> CheckResult
     origins: list[StateOrigin] = []
     autopilot = _autopilot_to_reapply(session)
     may_have_newer = bool(advice_to_restart(session))
+    seen = record_seen(session)
     with run.journal.step(session.steps.check) as details:
         states = session.states
         checked = check_cluster(
@@ -55,6 +57,7 @@ def compare_state(session: RestoreSession, max_wait: float = inf) -> CheckResult
             autopilot=autopilot,
             timeout=min(run.timeout, max_wait),
             now=run.options.now,
+            seen=seen,
             on_live=lambda live: origins.append(origin_of(live, states, session.index_before)),
             on_wait=IdentityRenewer(session).request,
         )
@@ -133,8 +136,8 @@ def journal_details(checked: CheckResult) -> dict[str, Any]:
     details = {"summary": report.summary, "findings": [str(finding) for finding in report.finding_list], "lost": []}
     if workloads is not None:
         details["jobs"] = workloads.summary
-        for state in ("lost", "unknown"):
-            details[state] = [alloc.id for alloc in workloads.allocations if alloc.state == state]
+        details["lost"] = [each.id for each in workloads.allocations if each.state == "lost"]
+        details["unknown"] = [each.id for each in workloads.allocations if each.state == "unknown" or each.is_seen]
     if checked.drift is not None:
         details["drift"] = checked.drift.headline
     return details

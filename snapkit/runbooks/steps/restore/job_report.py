@@ -19,7 +19,7 @@ class JobReport:
 
     workloads: Workloads
     repair: Repair
-    unknown: Collection[JobKey]  # the jobs whose state is unknown, unless the operator has accepted that
+    unknown: Collection[JobKey]  # the jobs whose state is unknown
 
     @property
     def _unconfirmed(self) -> list[JobKey]:
