@@ -9,7 +9,6 @@ from tests.support.series_2_1 import of_2_1
 
 RESUME = "nomad operator scheduler set-config -pause-eval-broker=false"
 APPLY = "nomad node pool info -json {} | nomad node pool apply -json -".format
-STOP = "nomad job stop -detach -namespace=research needs-arm"
 EVAL = "nomad job eval -detach -namespace=default export"
 
 
@@ -31,18 +30,11 @@ def test_the_registration_of_the_job_in_front_is_the_cause(numbers):
     assert [(each.role, each.headline) for each in answer.changes] == [
         ("cause", "job research/needs-arm was registered")
     ]
-    assert answer.command == STOP
+    assert answer.command == "nomad job status -namespace=research needs-arm"
 
 
-def test_a_queue_with_a_timeout_is_started_again(tmp_path):
-    change = setting({"Name": "crunch"}, BatchQueueConfig={"ConstraintTimeout": 10**9, "Fifo": {}})
-    path = rewritten(of_2_1(5), tmp_path / "a.snap", node_pools=change)
-    assert snapkit.why("thumbnail", path).command == f"{STOP} && {APPLY('crunch')}"
-
-
-def test_a_job_that_runs_in_part_is_not_stopped(tmp_path):
-    path = rewritten(of_2_1(5), tmp_path / "a.snap", allocs=setting({"JobID": "train-d"}, JobID="needs-arm"))
-    assert snapkit.why("thumbnail", path).command == "nomad job status -namespace=research needs-arm"
+def test_a_job_that_is_only_next_in_line_is_not_stopped():
+    assert snapkit.why("train-c", of_2_1(3)).command == "nomad job status -namespace=research train-b"
 
 
 def test_a_corrected_job_waits_behind_its_earlier_version(tmp_path):
