@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.raftlog.verbs import Verb
-from snapkit.analysis.health.reverts import Revert, choose_revert, stored_versions
+from snapkit.analysis.health.reverts import Record, Revert, choose_revert, stored_versions
+from snapkit.analysis.health.unrecorded_slots import all_slots
 from snapkit.investigate.why.advice_to_recover import CORRECT, job_recovery_step
 from snapkit.investigate.why.malicious_jobs import is_malicious, review_step
 from snapkit.investigate.why.names import job_name
@@ -14,6 +15,7 @@ from snapkit.investigate.why.outage import MARGIN, Outage
 from snapkit.investigate.why.restart_obstacles import missing_node, missing_variable
 from snapkit.investigate.why.series import JobEdit, is_off
 from snapkit.investigate.why.suspect_types import NextStep, Rank, SuspectChange
+from snapkit.investigate.why.versions import overlapping_changes
 
 
 def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | None:
@@ -38,6 +40,9 @@ def job_step(outage: Outage, suspects: Sequence[SuspectChange]) -> NextStep | No
         return _inspection_step(job, text)
     if is_blocked:
         return _inspection_step(job, not_enough)
+    if repair := _untried_repair(changed, suspects[0]):
+        text = f"Version {repair.Version} of job {changed.name} has changed that again, and may have repaired the job."
+        return NextStep(f"{text} Check the runs since then:", _nomad_job_command("status", job))
     earlier = edits[0].before
     if is_off(job) and earlier is not None:
         lack = missing_node(changed, earlier) or missing_variable(changed, earlier)
@@ -63,6 +68,17 @@ def _edits_to_undo(changed: Outage, suspects: Sequence[SuspectChange]) -> list[J
         if is_likely or has_failed or suspect.rank == Rank.LATE:
             actions.add(suspect.action)
     return [edit for edit in changed.edits if edit.action in actions]
+
+
+def _untried_repair(changed: Outage, cause: SuspectChange) -> Job | None:
+    """Return a version of a parent job that changed the fields of a cause again, after the last run that failed."""
+    if not changed.spec.is_parent or is_off(changed.now.spec):
+        return None
+    launches = [seen.subject.CreateIndex for seen in changed.since_good if seen.subject and seen.works is False]
+    since = max([cause.action.latest_index, *launches])
+    changes = [each for each in cause.action.changes if each.path in cause.fields or not cause.fields]
+    later = (edit for edit in reversed(changed.edits) if edit.version > since)
+    return next((edit.after for edit in later if overlapping_changes(changes, edit.action.changes)), None)
 
 
 def _nomad_job_command(verb: str, job: Job, *arguments: str, flags: Sequence[str] = ()) -> tuple[str, ...]:
@@ -126,6 +142,9 @@ def _revert(changed: Outage, job: Job, edits: Sequence[JobEdit]) -> NextStep:
         return _inspection_step(
             job, f"Job {changed.name} has also failed with version {revert.version}, so a revert may not help."
         )
+    if group := _reduced_group(changed, job, target):
+        text = f"A revert to version {revert.version} would stop allocations of group {group} that work."
+        return _inspection_step(job, text)
     advice = f"{CORRECT} {changed.name}, or revert the job to version {revert.version}"
     if edits[-1].action.action == Verb.STOPPED or (len(edits) == 1 and is_off(edits[0].after)):
         verb = "stopped" if job.Stop else "turned off"
@@ -147,6 +166,18 @@ def _working_versions(changed: Outage, job: Job) -> list[int]:
         if edit.after is not None and job.CreateIndex <= edit.version < first_failed and edit.version in ran - failed:
             numbers.append(edit.after.Version)
     return numbers
+
+
+def _reduced_group(changed: Outage, job: Job, target: Record) -> str:
+    """Return a task group that has more working allocations than an earlier version allows, or ""."""
+    allocs = changed.cluster.allocs_of.get(job.key, ())
+    counts = {group.get("Name"): group.get("Count") or 0 for group in target.get("TaskGroups") or () if group}
+    for group in job.TaskGroups or ():
+        if allocs and (count := counts.get(group.Name, 0)) < group.Count:
+            slots = all_slots(changed.cluster, job, group, allocs)
+            if sum(slot.state == "running" for slot in slots) > count:
+                return group.Name
+    return ""
 
 
 def _has_failed(changed: Outage, version: int) -> bool:

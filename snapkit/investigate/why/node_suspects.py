@@ -9,6 +9,7 @@ from functools import cached_property
 from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.faults import Kind
 from snapkit.analysis.health.node_requirements import HEALTHY_DRIVER, HOST_VOLUME, with_article
+from snapkit.investigate.why.affected_nodes import AffectedNodes
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import reads_templates
 from snapkit.investigate.why.node_history import differing, properties
@@ -40,7 +41,7 @@ class HostComparison:
         self._outage = outage
         self._history = outage.node_history
         self._failure = failure
-        self._group = outage.spec.group(failure.task[0]) or next(iter(outage.spec.TaskGroups or ()), None)
+        self._group = outage.spec.group(failure.task[0]) or next(iter(outage.failed_groups), None)
 
     def suspects(self) -> Iterator[SuspectChange]:
         """Yield the changes after which its nodes differ in something that the failure can depend on."""
@@ -70,12 +71,11 @@ class HostComparison:
         outage = self._outage
         ids = [each.node for each in outage.failures if each.fault == self._failure.fault]
         ids += [each.node for each in outage.implied_failures]
-        if not ids:
-            ids = list(outage.now.allocs.values())
-        if not ids:
-            for node in self._history.current.values():
-                if node.is_ready and not outage.nodes.isdisjoint(self._history.lineage(node)):
-                    ids.append(node.ID)
+        if not ids and self._group is not None:
+            used = AffectedNodes(outage, self._group).used
+            ready = (node for node in self._history.current.values() if node.is_ready)
+            ids = [node_id for node_id in outage.now.allocs.values() if node_id in used]
+            ids = ids or [node.ID for node in ready if not used.isdisjoint(self._history.lineage(node))]
         return list(filter(None, map(self._history.node, dict.fromkeys(ids))))
 
     @cached_property

@@ -5,7 +5,7 @@ Replacing nodes is routine, and no new node gets the ID of an old one. So the jo
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from snapkit._internal.model.jobs import Job
 from snapkit._internal.model.nodes import Node
@@ -22,7 +22,7 @@ from snapkit.investigate.why.suspect_types import NextStep, Rank, SuspectChange
 def broken_pin(outage: Outage) -> Constraint | None:
     """Return a constraint that binds the job, or its waiting run, to a node that the cluster does not have."""
     job = outage.now.subject if outage.now.unplaced else outage.now.spec
-    for pin in _pinning_constraints(job or Job()):
+    for pin in _pinning_constraints(job or Job(), outage.now.unplaced):
         fitting = filter(pin.fits, outage.cluster.nodes.values())
         if all(_is_retired(outage, node) for node in fitting):
             return pin
@@ -34,10 +34,11 @@ def _is_retired(outage: Outage, node: Node) -> bool:
     return node.is_terminal and node.is_cordoned and node.ID in outage.node_history.replacements
 
 
-def _pinning_constraints(job: Job) -> list[Constraint]:
+def _pinning_constraints(job: Job, groups: Collection[str] = ()) -> list[Constraint]:
+    """Return the constraints that bind some task groups to one node. Default: all groups."""
     constraints = []
     for group in job.TaskGroups or ():
-        if group.Count > 0:
+        if group.Count > 0 and (group.Name in groups or not groups):
             constraints += constraints_of(job, group)
     return [each for each in constraints if each.operand in ("=", "==", "is") and "unique." in each.attribute]
 
@@ -72,9 +73,9 @@ def pin_suspects(outage: Outage) -> list[SuspectChange]:
 
 def pins_to_unavailable_nodes(outage: Outage) -> Iterator[str]:
     """Yield a note if the job waits for the one node that it is bound to, and that may come back."""
-    for pin in (
-        _pinning_constraints(outage.now.subject or Job()) if outage.now.unplaced and not broken_pin(outage) else ()
-    ):
+    if not outage.now.unplaced or broken_pin(outage):
+        return
+    for pin in _pinning_constraints(outage.now.subject or Job(), outage.now.unplaced):
         for node in filter(pin.fits, outage.cluster.nodes.values()):
             if not node.is_ready:
                 fact = f"A constraint binds job {outage.name} to node {node.Name}."
@@ -97,8 +98,12 @@ def pin_step(outage: Outage, pin: Constraint) -> NextStep:
     if run is not None and run.Dispatched and outage.now.unplaced:  # a stop would lead to the loss of its payload
         sentences.append(f"The run {job_name(run.key)} keeps the constraint, so dispatch the job again.")
     elif run is not None and run.ParentID and outage.now.unplaced:
-        sentences.append(f"Stop the run {job_name(run.key)}, which keeps the constraint and would wait forever.")
-        commands.insert(0, outage.command("stop", flags=["-detach"]))
+        stop = f"the run {job_name(run.key)}, which keeps the constraint and would wait forever."
+        if any(alloc.is_live for alloc in outage.cluster.allocs_of.get(run.key, ())):
+            sentences.append(f"When its other allocations have finished, stop {stop}")
+        else:
+            sentences.append(f"Stop {stop}")
+            commands.insert(0, outage.command("stop", flags=["-detach"]))
     first, *others = commands or [()]
     return NextStep(" ".join(sentences), first, tuple(others))
 

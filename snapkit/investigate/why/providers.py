@@ -112,13 +112,13 @@ class ProviderComparison:
                 for action in deletions[-1:]:
                     yield SuspectChange(action, Rank.PROVEN, [f"Job {outage.name} mounts volume {request.Source}."])
             else:
-                yield from self._plugin_outages(volume.PluginID, key[1])
+                yield from self._plugin_outages(volume.PluginID, key[1], outage.nodes_of(group))
         yield from self.csi_claims(group)
 
-    def _plugin_outages(self, plugin: str, volume: str) -> Iterator[SuspectChange]:
-        """Yield the causes of the outages of a CSI plugin's jobs, unless these still run where the job needs them."""
+    def _plugin_outages(self, plugin: str, volume: str, used: set[str]) -> Iterator[SuspectChange]:
+        """Yield the causes of the outages of a CSI plugin's jobs, unless these still run on the `used` nodes."""
         outage = self._outage
-        own_nodes = [node for node in outage.cluster.nodes.values() if node.ID in outage.nodes]
+        own_nodes = [node for node in outage.cluster.nodes.values() if node.ID in used]
         nodes = own_nodes or outage.cluster.nodes.values()
         is_on_a_node = any(node.is_ready and node.has_healthy_plugin(plugin) for node in nodes)
         for key in self._other_matching_jobs(partial(_runs_plugin, plugin)):
@@ -126,7 +126,7 @@ class ProviderComparison:
             if runs_in_part and is_on_a_node:
                 continue
             for suspect in self._provider_suspects([key], f"the CSI plugin for volume {volume}"):
-                is_other_node = suspect.action.table == "nodes" and outage.nodes.isdisjoint(suspect.action.key)
+                is_other_node = suspect.action.table == "nodes" and used.isdisjoint(suspect.action.key)
                 if not (runs_in_part and is_other_node):
                     yield suspect
 

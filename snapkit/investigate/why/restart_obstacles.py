@@ -28,7 +28,7 @@ def missing_node(outage: Outage, job: Job) -> str:
     restarted = msgspec.structs.replace(job, Version=-1)
     capacity = Capacity(outage, restarted)
     for group in job.TaskGroups or ():
-        if group.Count == 0:
+        if group.Count == 0 or group.Name in outage.cluster.spare_groups(job):
             continue
         obstacles = Obstacles(outage, restarted, group, capacity)
         if not any(next(obstacles.of(restarted, node), None) is None for node in nodes):

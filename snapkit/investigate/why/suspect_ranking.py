@@ -8,6 +8,7 @@ from snapkit._internal.display.text import counted
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.analysis.health.faults import Kind
 from snapkit.investigate.why import stopped_jobs
+from snapkit.investigate.why.affected_nodes import AffectedNodes
 from snapkit.investigate.why.capacity import Capacity
 from snapkit.investigate.why.fault_facts import facts_of
 from snapkit.investigate.why.job_fields import reads_templates, replaces_allocations
@@ -140,15 +141,16 @@ def _placement_suspects(outage: Outage) -> Iterator[SuspectChange]:
             link = f"Job {outage.name} waits for the scheduler."
             suspect = SuspectChange(action, Rank.PROVEN if is_queued else Rank.LATE, [link], step=resume_step(cluster))
             yield suspect.because("the scheduler was paused")
-    lacks_evidence = any(not facts_of(kind).has_evidence for kind in now.kinds)
+    without_evidence = {fault.group for fault in now.health.faults if not facts_of(fault.kind).has_evidence}
     capacity = Capacity(outage, job)
     for group in job.TaskGroups or ():
-        if group.Name in now.unplaced or (lacks_evidence and group.Count > 0):
+        if group.Name in now.unplaced or (without_evidence & {"", group.Name} and group.Count > 0):
             yield from ProviderComparison(outage, suspects_of).csi_volumes(group)
             yield from PlacementComparison(outage, job, group, capacity).suspects(now.unplaced.get(group.Name, 1))
         elif any(fault.kind == Kind.VOLUME_CLAIMED and fault.group == group.Name for fault in now.health.faults):
             yield from ProviderComparison(outage, suspects_of).csi_claims(group)
-        elif job.is_system and group.Count > 0:  # on a node that is no longer feasible, Nomad misses no allocation
+        elif job.is_system and group.Count > 0 and now.works is not False:
+            # On a node that is no longer feasible, Nomad misses no allocation. So leaving it explains no fault.
             yield from PlacementComparison(outage, job, group, capacity).departures()
 
 
@@ -226,7 +228,8 @@ def _release_suspects(outage: Outage, failure: Attempt) -> Iterator[SuspectChang
 def _lost_node_suspects(outage: Outage, worked: int) -> Iterator[SuspectChange]:
     """Yield what took away a node on which the job worked until the Raft index `worked`, even if the node is back."""
     history = outage.node_history
-    placements = {attempt.node: attempt.placed for attempt in outage.last_successes}
+    used = {node_id for group in outage.failed_groups for node_id in AffectedNodes(outage, group).used}
+    placements = {attempt.node: attempt.placed for attempt in outage.last_successes if attempt.node in used}
     for node_id, placed in placements.items():
         action = history.departure(node_id)
         if action is None or action.action not in EVACUATIONS:
@@ -243,8 +246,8 @@ def _lost_node_suspects(outage: Outage, worked: int) -> Iterator[SuspectChange]:
 def _recorded_drains(outage: Outage, worked: int) -> Iterator[SuspectChange]:
     """Yield the drain for which Nomad evaluated the job. No snapshot may have the allocation that it moved."""
     evaluations = [index for seen in outage.since_good for index in seen.drain_evals if index > worked]
-    if not evaluations:
-        return
+    if not evaluations or outage.spec.is_system or len(outage.failed_groups) < len(outage.spec.TaskGroups or ()):
+        return  # an evaluation does not say which group moved
     drains = [each for each in outage.all_actions("nodes") if each.action == Verb.DRAINED]
     before = [each for each in drains if worked < each.latest_index < min(evaluations)]
     if drain := max(before, key=lambda each: each.latest_index, default=None):

@@ -39,11 +39,12 @@ class NextStep(NamedTuple):
     command: tuple[str, ...] = ()
     then: tuple[tuple[str, ...], ...] = ()  # the commands that follow if it succeeds
     restores: JobKey | None = None  # the job that it reverts or recovers, to a version that is not malicious
+    script: str = ""  # in place of `command`: a quoted line that needs the syntax of a shell
 
     @property
     def command_line(self) -> str:
         """The commands as one line for a shell."""
-        line = shell_line(self.command)
+        line = self.script or shell_line(self.command)
         for words in self.then:
             line += f" | {shell_line(words[1:])}" if words[0] == PIPE else f" && {shell_line(words)}"
         return line

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
+from types import SimpleNamespace
 
 import snapkit
 from snapkit import Client
+from tests.real.investigate.why.test_next_step import paste
 from tests.support.agents import agent, release, servers, until
 
 DOOMED = "doomed"
@@ -54,6 +56,7 @@ def test_the_named_services_stay_down(each_release, tmp_path):
     later = {
         "port-holder": job(group(**port(18080), **ON_SPARE, Count=2)),  # for the IPv4 and the IPv6 address
         "distinct": job(group("peer", **ON_SPARE), group(Affinities=[PREFERS_DOOMED]), Constraints=[DISTINCT]),
+        "everywhere": job(group("agent"), Type="system"),
     }
     if release() >= (1, 6):
         bound["pool"] = job(NodePool="special"), "node pool special"
@@ -105,6 +108,7 @@ def test_the_named_services_stay_down(each_release, tmp_path):
         start_node("spare", "dc2", ["both"], ["twin"], **small)
         register(later)
         until(lambda: "port-holder" in running("spare") and "distinct" in running(DOOMED))
+        until(lambda: len(get("/v1/job/everywhere/allocations")) == 2)
         until(lambda: all(each["ClientStatus"] == "running" for each in get("/v1/allocations")))
         client.save(tmp_path / "before.snap")
 
@@ -113,6 +117,13 @@ def test_the_named_services_stay_down(each_release, tmp_path):
         until(lambda: all(each["Status"] != "pending" or each.get("WaitUntil") for each in get("/v1/evaluations")))
         placed = {a["JobID"] for a in get("/v1/allocations") if (a["NodeName"], a["TaskGroup"]) == ("spare", "app")}
         client.save(tmp_path / "after.snap")
+
+        # The system job misses the node, until the next step of `why` has removed it.
+        answer = snapkit.why("everywhere", tmp_path / "after.snap")
+        assert (answer.works, answer.cause.object) == (False, f"node {DOOMED}")
+        paste(SimpleNamespace(address=server.address, token=""), answer.command)
+        client.save(tmp_path / "purged.snap")
+        assert not snapkit.why("everywhere", tmp_path / "after.snap", tmp_path / "purged.snap").needs_attention
 
     rows = snapkit.start_obstacles(tmp_path / "before.snap", node_loss=True).loc["default"]
     reasons = rows.query("Group == 'app'").drop("port-holder").Why
