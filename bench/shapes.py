@@ -355,6 +355,24 @@ def ports(state: MadeState, size: int) -> None:
     _unplaceable(state, size, needs)
 
 
+def system_jobs(state: MadeState, size: int) -> None:
+    """Each system job runs on one of many nodes, and is missing on the others. No two nodes or jobs are the same."""
+    for number in range(size):
+        at = state.moment(1, number)
+        volumes = {f"disk-{number}": {"Name": f"disk-{number}", "Path": "/srv", "ReadOnly": False}}
+        meta = {"rack": f"r{number % 4}", f"label-{number}": "1"}
+        node = state.node(state.moment(1, -2 - number), Meta=meta, HostVolumes=volumes)
+        rules = [
+            ("${node.unique.name}", "regexp", "^auto-"),
+            ("${node.unique.name}", "!=", f"retired-{number}"),
+            ("${meta.rack}", "regexp", f"^(r[0-2]|r{number % 4}|x{number})$"),
+            (f"${{meta.label-{number + 1}}}", "is_not_set", ""),
+        ]
+        needs = [dict(zip(("LTarget", "Operand", "RTarget"), rule, strict=True)) for rule in rules]
+        job = state.job(f"agent-{number}", at, state.system_job, Constraints=needs)
+        state.alloc(job, at, "running", node)
+
+
 class Shape(NamedTuple):
     build: Callable[[MadeState, int], None]
     size: int  # the larger of the two sizes that are measured
@@ -389,6 +407,7 @@ SHAPES = {
         Shape(constraints, 2_000, "app-1"),
         Shape(volumes, 2_000, "app-1"),
         Shape(ports, 2_000, "app-1"),
+        Shape(system_jobs, 1_000, "agent-1"),
     )
 }
 

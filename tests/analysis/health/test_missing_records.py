@@ -105,6 +105,16 @@ def test_a_node_that_is_down_counts_until_it_is_retired():
     assert judged(**SYSTEM, nodes=[NODE, retired], job_summaries=summary(Lost=1)) == COMPLETE
 
 
+def test_each_of_many_missing_nodes_counts():
+    ready = [OTHER | {"ID": f"r{number}", "Name": f"r{number}"} for number in range(6)]
+    down = [OTHER | {"ID": f"d{number}", "Status": "down"} for number in range(9)]
+    with snapkit.open(archive(**SYSTEM, nodes=[NODE, *ready, *down], job_summaries=summary(Lost=8))) as snapshot:
+        health = ClusterHealth(snapshot).jobs["default", "web"]
+    assert health.why.startswith("runs on 1 of 15 nodes; ")
+    assert health.missing == 14 / 15
+    assert "no allocation on r0, r1, r2, r3 and 2 more, although" in health.detail
+
+
 def test_a_full_node_keeps_its_reason_after_the_first_evaluation_was_collected():
     blocked = UNFIT | {"FailedTGAllocs": {"app": {"DimensionExhausted": {"memory": 1}}}}
     why = "runs on 1 of 2 nodes; not enough free memory to place an allocation"
