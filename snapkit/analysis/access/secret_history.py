@@ -17,12 +17,14 @@ import msgspec
 
 from snapkit._internal.model.decoding import decoded
 from snapkit._internal.opaque import hides_fields
-from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, Mask, pick, split_map
+from snapkit._internal.schema.codec import EMPTY_MAP, Buffer, Mask, pick, split_map, unpack
+from snapkit._internal.schema.types import BY_TABLE
 from snapkit._internal.time_units import unix_nanoseconds
 from snapkit.analysis.access.token_search import TokenSearch
 from snapkit.analysis.records.packed import Key, index_of, time_of
 from snapkit.snapshot import Snapshot
 from snapkit.snapshot.keyring import Keyring, VariableReader
+from snapkit.snapshot.release import version_range
 
 TOKENS, ROLES, POLICIES = ACL_TABLES = ("acl_tokens", "acl_roles", "acl_policies")
 _TIMES = dict.fromkeys(("CreateTime", "ModifyTime", "SubmitTime"))
@@ -46,6 +48,7 @@ class Moment(NamedTuple):
     versions: Iterable[Version]
     time: int | None
     is_whole_state: bool = False  # whether all other objects are gone
+    snapshot: Snapshot | None = None
 
 
 @dataclass(frozen=True)
@@ -77,6 +80,15 @@ class SecretHistory:
             (each.key, each.record) for each in self.writes if each.table in tables and each.raft_index > index
         )
         return {key: record for key, record in records.items() if record is not None}
+
+    def releases(self) -> list[tuple[str, Snapshot | None]]:
+        """Return each snapshot after its range of releases. A job that was logged after the last one adds its range."""
+        ranges: list[tuple[str, Snapshot | None]] = [(each.meta.version_range, each) for each in self.snapshots]
+        for last in self.snapshots[-1:]:
+            later = (each for each in reversed(self.writes) if each.raft_index > (last.meta.index or 0))
+            if job := next((each.record for each in later if each.table == "jobs" and each.record), None):
+                ranges.append((version_range((), [(unpack(job), BY_TABLE["jobs"].type)]), None))
+        return ranges
 
     @cached_property
     def search(self) -> TokenSearch:
@@ -138,7 +150,7 @@ def _time_of(snapshot: Snapshot) -> int:
 
 
 def _state_moment(snapshot: Snapshot, versions: Sequence[Version] = ()) -> Moment:
-    return Moment(versions or _versions_in(snapshot), _time_of(snapshot), not snapshot._lacks_records)
+    return Moment(versions or _versions_in(snapshot), _time_of(snapshot), not snapshot._lacks_records, snapshot)
 
 
 def _versions_in(snapshot: Snapshot) -> Iterator[Version]:

@@ -5,9 +5,12 @@ from pathlib import Path
 import pytest
 
 import snapkit
+from snapkit._internal.model.decoding import decoded
 from snapkit._internal.raftlog.entries import COMMAND, NOOP, Entries, Entry
 from snapkit._internal.raftlog.requests import REQUESTS
 from snapkit._internal.schema.codec import compress_payload, pack
+from snapkit.analysis.access import token_reach
+from snapkit.analysis.access.secret_history import SecretHistory
 from snapkit.analysis.log import Log
 from tests.investigate.triage.builders import (
     Write,
@@ -280,3 +283,55 @@ def test_readable_variables_that_can_not_be_decrypted_are_named():
 def test_a_policy_that_can_not_be_parsed_is_named_and_hides_no_other():
     listed = without_log([*START, put("acl_policies", Name="odd", Rules="{{"), token("leaked", "bank", "odd")])
     assert (exposed(listed), unread(listed)) == ({"leaked", "bank/key"}, ["policy odd"])
+
+
+def site(rules):
+    return put("acl_policies", Name="site", Rules=rules)
+
+
+@pytest.mark.parametrize(("level", "expected"), [("write", {"leaked", "encrypt"}), ("read", {"leaked"})])
+def test_a_token_that_operates_agents_exposes_the_gossip_key(level, expected):
+    assert exposed(without_log([*START, site(f'agent {{ policy = "{level}" }}')])) == expected
+
+
+def test_a_token_that_lists_jobs_exposes_only_their_current_meta():
+    lists = site('namespace "default" { capabilities = ["list-jobs"] }')
+    earlier = job(Meta={"old_password": "hunter2"})
+    current = job(Meta={"deploy": secret_of("banker")}, task={"Env": {"TOKEN": secret_of("root")}})
+    listed = without_log([earlier, current, *START, lists, token("banker", "bank")])
+    assert exposed(listed) == {"leaked", "web", "banker", "bank/key"}
+    assert list(listed["What"][listed["Kind"] == "job"]) == ["Meta.deploy"]
+
+
+OLD, NEW, EITHER = ">=1.9.2,<1.10.0", ">=2.0.3", ">=1.11.0,<2.0.1"
+
+
+@pytest.mark.parametrize(
+    ("releases", "deleted_before", "expected"),
+    [
+        ((OLD, OLD, OLD), None, False),
+        ((OLD, OLD, NEW), None, True),
+        ((OLD, OLD, EITHER), None, True),
+        ((OLD, OLD, NEW), 1, False),
+        ((OLD, OLD, NEW), 2, True),
+    ],
+)
+def test_an_operator_saves_snapshots_only_on_newer_releases(releases, deleted_before, expected, monkeypatch):
+    steps = [[*START, site('operator { policy = "write" }')], [], []]
+    if deleted_before:
+        steps[deleted_before] = gone(token("leaked", "site"))
+    series = list(map(snapkit.open, snapshots(*steps)))
+    monkeypatch.setattr(SecretHistory, "releases", lambda history: list(zip(releases, history.snapshots, strict=True)))
+    assert locks_out(snapkit.rotation_list(series, token="leaked")) == expected
+
+
+def test_a_rewritten_policy_of_a_job_is_evaluated_without_those_of_other_jobs(monkeypatch):
+    def attached(path):
+        return [reads(f"p{n}", f"{path}{n}", JobACL={"Namespace": "default", "JobID": f"j{n}"}) for n in range(40)]
+
+    decodings = []
+    monkeypatch.setattr(token_reach, "decoded", lambda *given: decodings.append(given) or decoded(*given))
+    start = [*START, policy("write", name="site"), variable("new7/key", password="hunter2"), *attached("old")]
+    listed = with_log(start, [*attached("new"), *attached("old")])
+    assert "new7/key" in exposed(listed)
+    assert len(decodings) < 20 * 40

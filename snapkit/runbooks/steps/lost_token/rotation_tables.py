@@ -12,7 +12,7 @@ from snapkit._internal.display.text import capitalized, counted, listed
 from snapkit._internal.raftlog.verbs import Verb
 from snapkit.investigate.triage.leak_review.lock_out_rows import RotationRow
 from snapkit.runbooks.steps.lost_token.lock_out_step import LIST, MAX_NAMES
-from snapkit.runbooks.verdict import Detail, Table
+from snapkit.runbooks.verdict import Code, Detail, Table
 
 
 def rotation_tasks(rows: Sequence[RotationRow]) -> list[str]:
@@ -49,7 +49,10 @@ def instructions(rows: Sequence[RotationRow], baseline: str) -> Iterator[Detail]
     letters = cycle(ascii_lowercase)
     for _, group in groupby(rows, key=attrgetter("step", "kind", "how")):
         alike = list(group)
-        yield f"{next(letters)}. {alike[0].how}"
+        text, _, commands = alike[0].how.partition("\n")
+        yield f"{next(letters)}. {text}"
+        if commands:
+            yield Code(commands)
         yield from tables(alike, baseline)
 
 
@@ -91,7 +94,10 @@ def before_lock_out(
     yield Table("Other ways in, with no change seen", ("Kind", "Name", "Description"), unchanged, collapsed=True)
     for _, group in groupby(others, key=attrgetter("step", "kind", "how")):
         alike = list(group)
+        text, _, commands = alike[0].how.partition("\n")
         for table in tables(alike, baseline):
-            rows = [(*cells, "" if position else alike[0].how) for position, cells in enumerate(table.rows)]
+            rows = [(*cells, "" if position else text) for position, cells in enumerate(table.rows)]
             title = f"{table.title} to {alike[0].step} after the lock-out"
             yield Table(title, (*table.columns, "How"), rows, collapsed=not has_finished)
+        if commands and has_finished:
+            yield Code(commands)
