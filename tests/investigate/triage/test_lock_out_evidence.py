@@ -69,4 +69,4 @@ def test_prepublished_keys_are_removed_after_the_rotation_without_a_shell(tmp_pa
 
 def test_without_acls_they_are_enabled_after_the_steps_that_need_no_token():
     text = " ".join(" ".join([step.command, *step.forms]) for step in lock_out_steps([], None, has_acls=False))
-    assert text.index("snapshot save") < text.index("job stop") < text.index("acl bootstrap") < text.index("restart")
+    assert text.index("snapshot save") < text.index("job stop") < text.index("acl bootstrap") < text.index("alloc stop")

@@ -4,7 +4,7 @@ import pytest
 
 import snapkit
 from snapkit.analysis.health.cluster_health import ClusterHealth
-from snapkit.runbooks.steps.lost_token.check_details import health_part, keys_part
+from snapkit.runbooks.steps.lost_token.check_details import allocations_part, health_part, keys_part
 from snapkit.runbooks.steps.lost_token.compared_states import Situation
 from snapkit.runbooks.steps.lost_token.differences import differences
 from snapkit.runbooks.steps.lost_token.down_jobs import down_jobs, jobs_that_ran
@@ -56,7 +56,8 @@ def test_a_reverted_version_that_still_runs_is_a_difference(running, status, is_
 
 
 def test_a_job_that_would_not_start_again_gets_no_command():
-    assert OldAllocations("shop", "db", "service", ["a"], [], "no node has it").commands((1, 9, 7)) == []
+    blocked = OldAllocations("shop", "db", "service", ["a"], [], "no node has it")
+    assert not allocations_part([blocked], 9, is_next=True).has_commands
 
 
 def test_only_a_job_that_ran_at_the_lock_out_and_is_down_keeps_the_check_open():

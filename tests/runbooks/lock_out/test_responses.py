@@ -39,7 +39,7 @@ def new_token(client):
 @pytest.mark.parametrize("field", [*ALLOCATION, "TaskStates", "FromTheFuture"])
 def test_an_incomplete_allocation_is_neither_rescheduled_nor_taken_for_ended(field):
     (old,) = allocations(responding({"/v1/allocations": [ALLOCATION | {field: None}]}))
-    part = allocations_part([old], (1, 9, 7), is_next=True)
+    part = allocations_part([old], 9, is_next=True)
     assert len(part.tasks) == 1
     assert part.has_commands == (field not in ALLOCATION)
     assert _may_serve(Policy(JobACL=AttachedTasks("shop", "web")), old)

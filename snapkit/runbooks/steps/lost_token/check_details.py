@@ -9,6 +9,7 @@ from snapkit._internal.display.text import counted, listed
 from snapkit._internal.manual import manual_page
 from snapkit._internal.model.acl import Token
 from snapkit.investigate.triage.leak_review.baseline_differences import NetDifference
+from snapkit.investigate.triage.leak_review.replace_allocations import JobToReplace, replace_commands
 from snapkit.restore.messages import nomad_command
 from snapkit.runbooks.steps.lost_token.differences import Authorship
 from snapkit.runbooks.steps.lost_token.down_jobs import DownJob
@@ -128,8 +129,8 @@ def observations(rows: Sequence[ListedDifference]) -> Mapping[str, str]:
     return texts
 
 
-def allocations_part(old: Sequence[OldAllocations], release: tuple[int, ...], *, is_next: bool) -> Part:
-    """Check the old allocations. Unless this is the next task, a new one could start on a planted node."""
+def allocations_part(old: Sequence[OldAllocations], index: int, *, is_next: bool) -> Part:
+    """Check the allocations from before an index. Unless this is next, a new one could start on a planted node."""
     if not old:
         return Part("No allocation from before the lock-out runs.")
     tasks = []
@@ -146,16 +147,18 @@ def allocations_part(old: Sequence[OldAllocations], release: tuple[int, ...], *,
     rows = [(each.name, each.type, each.total, each.next_step) for each in old]
     title = "Jobs with old allocations, whose identities may have been copied"
     details: list[Detail] = [Table(title, ("Job", "Type", "Allocations", "Next step"), rows, collapsed=not is_next)]
-    commands = [command for each in old for command in each.commands(release)] if is_next else []
-    if commands:
+    to_replace = [JobToReplace(each.namespace, each.job, index, each.serving) for each in old if each.can_reschedule]
+    has_commands = is_next and bool(to_replace)
+    if has_commands:
         details += [
             _PUBLIC_KEYS,
-            "These commands replace the allocations. First let deployments end, and copy local files that you need:",
-            Code.chain(*commands),
+            "First copy the local files that you need. If a deployment is running, let it end, and run all cells "
+            "again. This block replaces the old allocations one at a time. After an interruption, paste it again:",
+            Code(replace_commands(to_replace)),
         ]
     are = "are" if all(each.running or each.ending for each in old) else "may be"
     state = f"Allocations from before the lock-out {are} left in {counted(len(old), 'job')}."
-    return Part(state, tasks, details, has_commands=bool(commands))
+    return Part(state, tasks, details, has_commands=has_commands)
 
 
 def health_part(ran: int, down: Sequence[DownJob], accepted: Collection[str]) -> Part:

@@ -14,14 +14,11 @@ from snapkit._internal.model.statuses import LONG_RUNNING_TYPES
 from snapkit.client.client import Client
 from snapkit.client.cluster_errors import PermissionDeniedError
 from snapkit.client.typed_reads import list_allocations
-from snapkit.restore.messages import nomad_command
 from snapkit.runbooks.engine.tokens_in_backup import Token
 from snapkit.snapshot import Snapshot
 
 LEADER = "leader"  # the accessor ID that Nomad reports for the leader's own token
 _LISTS = {"jobs": "/v1/jobs", "variables": "/v1/vars", "nodes": "/v1/nodes", "namespaces": "/v1/namespaces"}
-_JOB_RESTART_SINCE = (1, 5, 4)
-_SYSTEM_RESTART_SINCE = (1, 7)
 
 
 class OldAllocations(NamedTuple):
@@ -34,6 +31,7 @@ class OldAllocations(NamedTuple):
     ending: list[str]  # those that are stopped or disconnected, and whose node has not reported an end
     obstacle: str = ""  # why the job would not start again
     unknown: int = 0  # how many more lack an ID, a status, a type or an index. No command names them
+    serving: int = 0  # how many allocations of the job run, old or new
 
     @property
     def has_known_job(self) -> bool:
@@ -71,18 +69,6 @@ class OldAllocations(NamedTuple):
         if not self.needs_waiting:
             return "check them with the nomad command"
         return "let it finish" if self.running else "wait for its node to report the end"
-
-    def commands(self, release: tuple[int, ...]) -> list[str]:
-        """Return the commands that replace the allocations. `job restart` waits until each replacement runs."""
-        if not self.can_reschedule:
-            return []
-        if self.type == "system" and release < _SYSTEM_RESTART_SINCE:
-            # The evaluation that stops a system allocation does not replace it.
-            stops = [nomad_command("alloc stop", each, namespace=self.namespace) for each in self.running]
-            return [*stops, nomad_command("job eval -detach", self.job, namespace=self.namespace)]
-        if release < _JOB_RESTART_SINCE:
-            return [nomad_command("alloc stop -detach", each, namespace=self.namespace) for each in self.running]
-        return [nomad_command("job restart -yes -on-error=fail -reschedule", self.job, namespace=self.namespace)]
 
 
 def old_tokens(state: Snapshot, index: int) -> set[Token]:
@@ -135,7 +121,9 @@ def old_allocations(client: Client, index: int, obstacles: Mapping[JobKey, str])
     running = defaultdict(list)
     ending = defaultdict(list)
     unknown: Counter[tuple[str, str, str]] = Counter()
-    for allocation in list_allocations(client):
+    allocations = list_allocations(client)
+    serving = Counter(each.job_key for each in allocations if each.is_live and each.ClientStatus == "running")
+    for allocation in allocations:
         # Nomad rejects an identity by the client's status, and not by the desired one.
         if allocation.CreateIndex >= index or allocation.is_client_terminal:
             continue
@@ -146,5 +134,7 @@ def old_allocations(client: Client, index: int, obstacles: Mapping[JobKey, str])
             running[job].append(allocation.ID)
         else:
             ending[job].append(allocation.ID)
-    jobs = sorted({*running, *ending, *unknown})
-    return [OldAllocations(*job, running[job], ending[job], obstacles.get(job[:2], ""), unknown[job]) for job in jobs]
+    return [
+        OldAllocations(*job, running[job], ending[job], obstacles.get(job[:2], ""), unknown[job], serving[job[:2]])
+        for job in sorted({*running, *ending, *unknown})
+    ]

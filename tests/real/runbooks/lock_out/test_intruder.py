@@ -3,6 +3,8 @@
 import os
 import shlex
 import sys
+from contextlib import ExitStack
+from operator import itemgetter
 from pathlib import Path
 
 import pytest
@@ -27,9 +29,9 @@ from tests.runbooks.lock_out.responder import (
     way_back,
 )
 from tests.runbooks.running import plain_commands, run_cells
-from tests.support.agents import bootstrap, real_client, servers, until, wait_for_key
+from tests.support.agents import bootstrap, installed, real_client, servers, until, wait_for_key
 from tests.support.machines import running_allocations
-from tests.support.shells import PAUSE, paste
+from tests.support.shells import PAUSE, STRICTEST, paste
 
 SECRET = "/v1/var/nomad/jobs"  # Each workload identity can read it.
 
@@ -157,6 +159,43 @@ def test_the_summary_closes_only_when_no_copied_secret_works(tmp_path, monkeypat
         until(lambda: [len(identities(job)) for job in jobs] == [2, 2, 1, 1])
         policies = {each["Name"] for each in run.client.get("/v1/acl/policies").value}
         assert policies == {"deploy", "web", "scaler", "viewer", "orphan"}
+
+
+@pytest.mark.usefixtures("operator")
+@pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")
+def test_jobs_with_static_ports_are_replaced_one_node_at_a_time(tmp_path, monkeypatch):
+    answer_with(monkeypatch, obey)
+    nomad = installed("1.11.3")
+    with servers(tmp_path, 1, nomad=nomad) as (server,), ExitStack() as clients:
+        for name in ("one", "two"):
+            clients.enter_context(real_client(tmp_path, f"127.0.0.1:{server.ports['rpc']}", name, nomad=nomad))
+        secret = bootstrap(server.address)
+        wait_for_key(server.address, secret)
+        admin = snapkit.Client(server.address, token=secret)
+        jobs = {"ingress": ("system", 1, 8080), "web": ("service", 2, 8081)}
+        for name, (kind, count, port) in jobs.items():
+            # The task keeps its port for a while after the signal.
+            config = {"command": "/bin/sh", "args": ["-c", "trap 'sleep 1; exit' INT TERM; while sleep 1; do :; done"]}
+            task = {"Name": "app", "Driver": "raw_exec", "Config": config, "Resources": {"CPU": 10, "MemoryMB": 32}}
+            group = {"Name": "main", "Count": count, "Tasks": [task], "Update": {"MaxParallel": 0}}
+            group["Networks"] = [{"ReservedPorts": [{"Label": "http", "Value": port}]}]
+            admin.put("/v1/jobs", {"Job": {"ID": name, "Type": kind, "Datacenters": ["*"], "TaskGroups": [group]}})
+        until(lambda: all(len(running_allocations(admin, name)) == 2 for name in jobs))
+        baseline = admin.save("baseline.snap").path
+        run = before_lock_out(server.address, secret, "work")
+        run.lock_out()
+        block = "\n".join(each.text for each in run.check_lock_out(baseline).details if isinstance(each, Code))
+        for shell in ("bash", STRICTEST):
+            paste(block, shell, env={"PATH": f"{Path(nomad).parent}:{os.environ['PATH']}"}, check=True)
+        assert run.check_lock_out(baseline).status == "ok"
+        for name in jobs:
+            allocations = sorted(run.client.get(f"/v1/job/{name}/allocations").value, key=itemgetter("CreateIndex"))
+            assert [each["ClientStatus"] for each in allocations] == ["complete", "complete", "running", "running"]
+            *_, first, second = allocations
+            (started,) = (each["Time"] for each in first["TaskStates"]["app"]["Events"] if each["Type"] == "Started")
+            stops = [each for old in allocations[:2] for each in old["TaskStates"]["app"]["Events"]]
+            assert started < max(each["Time"] for each in stops if each["Type"] == "Killing")
+            assert first["NodeID"] != second["NodeID"]
 
 
 @pytest.mark.usefixtures("operator")
