@@ -77,8 +77,8 @@ class Case(NamedTuple):
     changed: Callable[[], dict[int, bytes]]
     checked: object = NIGHTS  # those that give a verdict on each file
     searched: object = NIGHTS  # `search`, which reads each file on its own
-    series: object = NIGHTS  # those that need every backup of a series
-    intact: object = NIGHTS  # `Backups`, which names the damaged files, and goes on
+    series: object = NIGHTS  # those that fail without every backup. See test_damaged_series.py for their answers
+    intact: object = NIGHTS  # `Backups` and `browse()`, which name the damaged files, and go on
     lenient: object = NIGHTS  # those that also name unreadable files and other clusters, and go on
     newest: object = NEWEST  # those that take one backup
     recovery: object = NEWEST  # those that take the newest backup of the live cluster
@@ -216,9 +216,9 @@ FRONT_ENDS = {
         "triage()": lambda folder: files_in(snapkit.triage(folder).snapshots),
         "token_chart()": series_behind(lambda folder: snapkit.token_chart(folder)),
         "rotation_list()": series_behind(lambda folder: snapkit.rotation_list(folder)),
-        "browse()": series_behind(lambda folder: snapkit.browse(folder)),
     },
     "intact": {
+        "browse()": series_behind(lambda folder: snapkit.browse(folder)),
         "Backups": opened(sources),
         "Backups.table()": opened(lambda backups: files_in(list(backups.table("jobs").File))),
         "triage(*backups)": opened(lambda backups: files_in(snapkit.triage(*backups).snapshots)),

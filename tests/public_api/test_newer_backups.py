@@ -147,7 +147,8 @@ def test_the_search_goes_on_by_names_in_a_large_subdirectory(monkeypatch):
     assert run("inspect", "d").status == 2
     Path("d/more/friday.snap").unlink()
     monkeypatch.setattr(backups_in_subdirectories, "MAX_NAMES", 0)
-    assert run("inspect", "d").status == 2
+    ran = run("inspect", "d")
+    assert (ran.status, "Not read: d/more. The search for snapshots ends" in ran.err) == (0, True)
 
 
 def test_a_newer_backup_in_a_subdirectory_of_a_bucket_counts(tmp_path):

@@ -356,7 +356,7 @@ def test_a_subdirectory_that_cannot_be_listed_is_named(monkeypatch):
 
     monkeypatch.setattr(os, "scandir", denying)
     ran = run("inspect", "d")
-    assert (ran.status, "Not read: d/old. " in ran.err) == (2, True)
+    assert (ran.status, "Not read: d/old. " in ran.err) == (0, True)
 
 
 def test_a_failed_walk_clears_no_subdirectory():

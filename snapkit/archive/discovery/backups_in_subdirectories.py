@@ -13,7 +13,6 @@ from snapkit._internal.files import open_regular
 from snapkit.archive.data_directory import find_data_directory
 from snapkit.archive.discovery.unreadable_files import SNAPSHOT_SUFFIX
 from snapkit.archive.io.globbing import is_skipped
-from snapkit.archive.io.object_storage import describe, fresh_listings
 from snapkit.archive.model import META, STATE
 from snapkit.archive.wrappers.sniffing import Header, is_doubtful, sniff_stream
 from snapkit.errors import SourceError
@@ -21,7 +20,7 @@ from snapkit.errors import SourceError
 MAX_ENTRIES = 500  # files and directories in a search for a note. It must take less time than starting snapkit
 MAX_SHARED_ENTRIES = 10_000  # the same in a search for secrets
 MAX_NAMES = 200_000  # the same in a search that opens no file
-_OTHER_PRODUCT = re.compile("consul|vault", re.IGNORECASE)
+OTHER_PRODUCT = re.compile("consul|vault", re.IGNORECASE)
 
 
 @dataclass(slots=True)
@@ -112,7 +111,7 @@ def _is_named_like_backup(path: str) -> bool:
     if SNAPSHOT_SUFFIX.search(path) is None:
         return False
     file = Path(path)
-    return not (file.name.startswith(".") or _OTHER_PRODUCT.search(f"{file.parent.name}/{file.name}"))
+    return not (file.name.startswith(".") or OTHER_PRODUCT.search(f"{file.parent.name}/{file.name}"))
 
 
 def _header_of(path: str) -> Header:
@@ -121,14 +120,3 @@ def _header_of(path: str) -> Header:
             return sniff_stream(file)
     except (OSError, SourceError):
         return Header("opaque")
-
-
-def prefixes_below(prefix: str) -> list[str]:
-    """Return the subdirectories of a URL that may have backups, from one listing. They are not entered."""
-    top = describe(prefix).rstrip("/")
-    with fresh_listings(prefix) as (system, path):
-        listed = system.ls(path, detail=True)
-    folders = {info["name"].rstrip("/") for info in listed if info["type"] == "directory"} - {path.rstrip("/")}
-    names = sorted(folder.rpartition("/")[2] for folder in folders)
-    names = [name for name in names if not (is_skipped(name) or is_keystore(name) or _OTHER_PRODUCT.match(name))]
-    return [f"{top}/{name}/" for name in names]

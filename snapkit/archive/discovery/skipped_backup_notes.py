@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 import glob
 import os
 import re
@@ -16,6 +17,7 @@ from snapkit._internal.source_notes import not_read, source_notes
 from snapkit.archive.data_directory import DataDirectory, find_data_directory
 from snapkit.archive.discovery.backups_beside_state import has_state, neighbours, own_state, unsearched_neighbours
 from snapkit.archive.discovery.backups_in_subdirectories import Contents, search_below
+from snapkit.archive.discovery.other_clusters import OTHER_SERVERS
 from snapkit.archive.io.object_storage import describe
 from snapkit.errors import SourceError
 
@@ -71,19 +73,36 @@ def _note_log(raft: Path) -> None:
             notes.add_part(raft, f"{reason} {advice}", f"the Raft log in {raft}")
 
 
-def note_snapshots(snapshots: Sequence[str], remedy_name: str, preface: str = "") -> None:
-    """Note those of an argument's snapshots that don't get read. The remedy gets the patterns that match them all."""
-    names = list(dict.fromkeys(map(describe, snapshots)))
-    advice = preface + _pattern_advice(remedy_name, _patterns_of(names))
+def note_snapshots(snapshots: Sequence[str], remedy_name: str, preface: str = "", apart: Sequence[str] = ()) -> None:
+    """Note those of an argument's snapshots that don't get read. The remedy gets the patterns that match them all.
+
+    `apart`: those that are from unrelated servers. They get their own advice, and the patterns spare their folders.
+    """
+    others = set(map(describe, apart))
+    names = [name for name in dict.fromkeys(map(describe, snapshots)) if name not in others]
+    patterns = _patterns_of(names)
+    if any(fnmatch.filter(map(with_slashes, others), pattern) for pattern in patterns):
+        patterns = _patterns_of(names, by_folder=True)
+    advice = preface + _pattern_advice(remedy_name, patterns)
     with source_notes() as notes:
         for name in names:
             notes.add_part(name, advice)
+        for name in map(describe, apart):
+            notes.add_part(name, OTHER_SERVERS)
 
 
-def note_prefixes(prefixes: Sequence[str], backups: Sequence[str], remedy_name: str) -> None:
+def note_prefixes(prefixes: Sequence[str], backups: Sequence[str], remedy_name: str, apart: Sequence[str]) -> None:
     """Note the subdirectories of a URL. The remedy gets patterns for names like those of its backups, at any depth."""
-    patterns = ["/**/".join(pattern.rsplit("/", 1)) for pattern in _patterns_of(map(describe, backups))]
+    own = [prefix for prefix in prefixes if not any(name.startswith(prefix) for name in apart)]
+    patterns = _patterns_of(map(describe, backups))
+    if len(own) == len(prefixes):
+        patterns = ["/**/".join(pattern.rsplit("/", 1)) for pattern in patterns]
+    else:
+        patterns += [f"{prefix}**/{pattern.rpartition('/')[2]}" for prefix in own for pattern in patterns]
     for prefix in prefixes:
+        if prefix not in own:
+            not_read(prefix, OTHER_SERVERS)
+            continue
         not_read(
             prefix,
             f"The backups in the subdirectories of a URL are not read. {_pattern_advice(remedy_name, patterns)}",
@@ -95,13 +114,14 @@ def _pattern_advice(remedy_name: str, patterns: list[str]) -> str:
     return remedy(remedy_name, words=words, patterns=patterns)
 
 
-def _patterns_of(paths: Iterable[str]) -> list[str]:
-    """Return patterns that match all paths: one for each depth and suffix."""
-    groups: dict[tuple[int, str], list[str]] = {}
+def _patterns_of(paths: Iterable[str], *, by_folder: bool = False) -> list[str]:
+    """Return patterns that match all paths: one for each depth, or each folder, and suffix."""
+    groups: dict[tuple[int, str, str], list[str]] = {}
     for path in map(with_slashes, paths):
-        groups.setdefault((path.count("/"), _suffix_of(path)), []).append(path)
+        folder = path.rpartition("/")[0] if by_folder else ""
+        groups.setdefault((path.count("/"), folder, _suffix_of(path)), []).append(path)
     patterns = []
-    for (_, suffix), group in sorted(groups.items()):
+    for (_, _, suffix), group in sorted(groups.items()):
         if suffix == "/" and len(group) <= MAX_UNPACKED:  # A wildcard would match other directories too.
             patterns += group
             continue

@@ -24,10 +24,15 @@ class BackupNames:
         self._shapes = set(map(_shape_without_suffixes, self._paths))
         self._directories = {path.rpartition("/")[0] for path in self._paths}
         self._names = {path.rpartition("/")[2] for path in self._paths}
+        self._name_shapes = set(map(_shape_without_suffixes, self._names))
 
     def is_of_same_script(self, path: str) -> bool:
         """Whether a file is named like a further backup."""
         return _shape_without_suffixes(path) in self._shapes and not self._is_encrypted_copy(path)
+
+    def has_same_name(self, path: str) -> bool:
+        """Whether a file in any directory has a backup's name, apart from its dates and numbers."""
+        return _shape_without_suffixes(path.rpartition("/")[2]) in self._name_shapes
 
     def may_be_backup(self, path: str) -> bool:
         """Whether a file may be a further backup of Nomad, unlike `nomad-backup.log` or `vault-1.snap.age`."""

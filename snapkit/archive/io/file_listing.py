@@ -288,12 +288,12 @@ def _list_url(system: Any, path: str, source: str, access: BackupAccess, *, recu
         matches = matching_objects(system, path)
         if not matches:
             _require_bucket(system, folder)
-        return _remote_locations(system, re.split(r"[*\[]", source)[0].rpartition("/")[0], matches, access)
+        return remote_locations(system, re.split(r"[*\[]", source)[0].rpartition("/")[0], matches, access)
     if not is_directory_url(source) and (info := _object_info(system, path)):
         file = _remote_location(source, info, access)
         return [replace(file, is_also_directory=not has_backup_suffix(path) and _has_files(system, path))]
     files = _files_below(system, path.rstrip("/"), describe(source), recursive=recursive)
-    locations = _remote_locations(system, source.partition("?")[0].rstrip("/"), files, access)
+    locations = remote_locations(system, source.partition("?")[0].rstrip("/"), files, access)
     return [_mark_found_by(location) for location in locations]
 
 
@@ -356,7 +356,7 @@ def _require_bucket(system: Any, folder: str) -> None:
                 raise
 
 
-def _remote_locations(
+def remote_locations(
     system: Any, folder: str, infos: Iterable[Mapping[str, Any]], access: BackupAccess
 ) -> list[Location]:
     """Return the locations of the files among some fsspec infos. `folder` is the URL of a directory above them."""

@@ -14,8 +14,8 @@ from snapkit._internal.files import path_is_dir, with_slashes
 
 #: These directories belong to the file system. Users can't read them, or they have deleted files.
 _SYSTEM_FOLDERS = ("lost+found", "$recycle.bin", "system volume information")
-#: The recycle bins and the snapshots of a NAS.
-_NAS_FOLDERS = ("#recycle", "#snapshot", "@recycle", "@recently-snapshot", "~snapshot")
+#: The recycle bins, the snapshots and the index of a NAS.
+_NAS_FOLDERS = ("#recycle", "#snapshot", "@eadir", "@recycle", "@recently-snapshot", "~snapshot")
 
 
 def is_skipped(name: str, part: str = "*") -> bool:

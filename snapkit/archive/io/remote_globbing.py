@@ -23,7 +23,7 @@ def matching_objects(system: Any, pattern: str) -> list[Info]:
         return visible(system.glob(pattern, detail=True).values(), folder, parts)
     # glob() needs permission only for the names that begin like the pattern. But it may be empty after an error.
     first = [] if parts[0] == "**" else list(system.glob(folder + slash + parts[0], detail=True).values())
-    matches = _walk(system, first or _list_directory(system, folder), parts)
+    matches = _walk(system, first or list_directory(system, folder), parts)
     return list({info["name"]: info for info in matches}.values())
 
 
@@ -31,7 +31,23 @@ def objects_below(system: Any, folder: str) -> Iterable[Info]:
     """Return what a directory and all directories below it have."""
     if system.async_impl:
         return list(system.find(folder, detail=True).values())
-    return _walk(system, _list_directory(system, folder), ["**"])
+    return _walk(system, list_directory(system, folder), ["**"])
+
+
+def objects_on_demand(system: Any, folder: str, first_page: int) -> Iterator[Info]:
+    """Yield the same, but list only as far as the caller reads. fsspec can do that only for whole directories."""
+    if "s3" not in system.protocol:
+        yield from _walk(system, list_directory(system, folder), ["**"])
+        return
+    bucket, key, _ = system.split_path(folder)
+    request = {"Bucket": bucket, "Prefix": f"{key}/", "MaxKeys": first_page, **system.req_kw}
+    while True:
+        page = system.call_s3("list_objects_v2", **request)
+        for each in page.get("Contents", ()):
+            yield {**each, "name": f"{bucket}/{each['Key']}", "size": each["Size"], "type": "file"}
+        if not page.get("IsTruncated"):
+            return
+        request |= {"ContinuationToken": page["NextContinuationToken"], "MaxKeys": 1000}
 
 
 def visible(infos: Iterable[Info], folder: str, parts: Sequence[str] = ("*",)) -> list[Info]:
@@ -57,14 +73,14 @@ def _walk(system: Any, entries: Sequence[Info], parts: Sequence[str]) -> Iterato
         if not rest:
             yield info
         elif info["type"] == "directory":
-            yield from _walk(system, _list_directory(system, path), rest)
+            yield from _walk(system, list_directory(system, path), rest)
 
 
 def _matches(name: str, part: str) -> bool:
     return fnmatchcase(name, part) and not is_skipped(name, part)
 
 
-def _list_directory(system: Any, folder: str) -> list[Info]:
+def list_directory(system: Any, folder: str) -> list[Info]:
     try:
         listed = system.ls(folder, detail=True)
     except FileNotFoundError:  # In object storage, a directory disappears with its last file.

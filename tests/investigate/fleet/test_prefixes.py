@@ -1,10 +1,12 @@
 """A prefix in a bucket of moto gives the answers of a local directory."""
 
+import re
 from datetime import timedelta
 
 import pytest
 
 import snapkit
+from snapkit.archive.discovery import backups_in_subdirectories
 from snapkit.errors import SourceError
 from tests.cli import run
 from tests.investigate.fleet.prefix_contract import *  # noqa: F403
@@ -57,3 +59,18 @@ def test_reading_the_object_names_the_directory(command, storage, bucket):
     add_object(storage, bucket)
     ran = run(*command.split(), f"s3://{bucket}/prod")
     assert f"specify s3://{bucket}/prod/." in ran.out + ran.err
+
+
+def test_the_search_for_a_newer_backup_does_not_list_all_logs(storage, monkeypatch, caplog):
+    storage.put("prod/1.snap", made(created=START, index=100))
+    for number in range(120):
+        storage.put(f"prod/{'logs' if number % 2 else 'trace'}/{number % 3}/{number}.log", b"text")
+    monkeypatch.setattr(backups_in_subdirectories, "MAX_ENTRIES", 75)
+    caplog.set_level("INFO", "werkzeug")  # moto logs each request
+    ran = run("inspect", "s3://backups/prod/")
+    assert (ran.status, "s3://backups/prod/logs/" in ran.err) == (0, True)
+    assert re.findall(r"prefix=prod/(\w+)/(?:&max-keys=(\d+))?", caplog.text) == [("trace", "37"), ("logs", "37")]
+    for hour in range(-40, 2):  # More than one page, and the logs come first.
+        storage.put(f"prod/new/{100 + hour:03}.snap", made(created=START + timedelta(hours=hour), index=100 + hour))
+    ran = run("inspect", "s3://backups/prod/")
+    assert (ran.status, "prod/new/101.snap" in ran.err) == (2, True)
