@@ -70,8 +70,8 @@ class CheckResult:
             problems.append(f"{counted(count, 'job')} {'is' if count == 1 else 'are'} not running")
         if count := len(self.workloads.maybe_newer):
             problems.append(f"{counted(count, 'job')} may still run in a newer version")
-        if not problems:  # The job that is down is degraded or unknown.
-            return self.report.verdict
+        if not problems:  # The summary counts the jobs that are down as degraded or unknown.
+            problems.append("jobs have fewer working allocations than they should")
         return f"The state is correct, but {', and '.join(problems)}."
 
     def with_findings(self, findings: Iterable[Finding], *, instead_of: Collection[str] = ()) -> CheckResult:
