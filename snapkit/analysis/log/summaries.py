@@ -18,6 +18,7 @@ from snapkit.analysis.log.log_write import LogWrite
 from snapkit.analysis.log.written_objects import ObjectWrite, requested_scaling
 from snapkit.analysis.records.changed_fields import changes_of, describe_changes, noun
 from snapkit.analysis.records.field_labels import change_lines, kind_of
+from snapkit.analysis.records.preserved_values import unknown_values_note
 from snapkit.errors import SnapshotError
 from snapkit.snapshot.ids import UUID
 
@@ -95,7 +96,9 @@ def _describe_changes(row: LogWrite, name: str, authors: Authors, mask: Mask) ->
         lines = acl_lines(table, before, after, name, authors.names.get("acl_roles", {}), mask) if covered else []
         fields = () if before is None else changes_of(table, before, after)
         lines += change_lines((field for field in fields if not field.path.startswith(covered)), mask)
-        if table == "acl_policies":
+        if table == "jobs" and (note := unknown_values_note(before, after)):
+            lines.append(note)
+        elif table == "acl_policies":
             lines += [mask_credentials(note, mask) for note in policy_notes(key_text(row.write.key), before, after)]
     except SnapshotError:
         return ["The changes can't be read, because the request is damaged."]

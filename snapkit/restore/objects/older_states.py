@@ -11,8 +11,10 @@ from snapkit._internal.files import path_exists
 from snapkit._internal.schema.codec import unpack
 from snapkit._internal.time_units import MILLISECOND
 from snapkit.analysis.log import Log
+from snapkit.analysis.records.preserved_values import unknown_values
 from snapkit.archive import copies
 from snapkit.archive.discovery.listing import list_named
+from snapkit.errors import SnapshotError
 from snapkit.snapshot import Snapshot, open_snapshot
 from snapkit.snapshot.edit import Edits, edited
 
@@ -37,14 +39,24 @@ def file_of(snapshot: Snapshot) -> str:
     return source if "://" in source or path_exists(source) else ""
 
 
-def open_from_log(log: Log, objects: Sequence[tuple[str, ...]], index: int) -> Snapshot:
-    """Open the newest state next to a log, with some objects as they were right after an entry."""
+def open_from_log(log: Log, objects: Sequence[tuple[str, ...]], index: int, *, for_files: bool = False) -> Snapshot:
+    """Open the newest state next to a log, with some objects as they were right after an entry.
+
+    A job with unknown values is refused, unless it is written to a file, in which a person fills them in.
+    """
     edits = Edits()
     for table in DEPENDENCIES:
         records = log.records(table, index)
         edits.records[table] = {tuple(map(str, key)): unpack(record) for key, record in records.items()}
     for table, *key in objects:
-        edits.records.setdefault(table, {})[tuple(key)] = unpack(log.record(table, *key, index=index))
+        record = log.record(table, *key, index=index)
+        if table == "jobs" and not for_files and (unknown := unknown_values(record)):
+            message = (
+                f"The {' and '.join(unknown)} of job {'/'.join(key)} at index {index:,} are unknown. "
+                "It kept those of its previous version, which the log lacks."
+            )
+            raise SnapshotError(message, "", "Write the job to a file with --to DIR, fill them in, and run that file.")
+        edits.records.setdefault(table, {})[tuple(key)] = unpack(record)
     if log.snapshots:  # the last one is the newest
         base = log.snapshots[-1]
     else:

@@ -149,6 +149,14 @@ def test_a_built_in_object_fails_its_whole_request():
     assert outcomes(LAB, delete_namespaces("lab", "missing", sender=BY_CI)) == "rr"
 
 
+def test_a_deletion_after_a_gap_is_uncertain():
+    deletion = "NodePoolDelete", {"Names": ["gpu"]} | BY_CI
+    write = "NodePoolUpsert", {"NodePools": [{"Name": "gpu"}]} | BY_CI
+    assert outcomes(GPU, write, None, deletion) == "au"
+    assert outcomes(GPU, write_namespace("lab"), None, deletion) == "au"
+    assert outcomes(GPU, write_namespace("lab"), None, write, deletion) == "aaa"
+
+
 def test_the_deletion_of_a_namespace_in_use_is_uncertain():
     assert outcomes([SHOP, LAB], delete_namespaces("lab", "shop")) == "aa"
     assert outcomes([SHOP, LAB, CART], delete_namespaces("lab", "shop")) == "uu"
@@ -175,8 +183,8 @@ def test_a_service_can_be_deleted_once_and_only_in_its_namespace():
 
     by_client = {"AuthToken": "secret of a client"}
     register = "ServiceRegistrationUpsert", {"Services": [{"ID": "s", "Namespace": "shop"}]} | by_client
-    assert outcomes([], delete(), register, delete("default"), delete(), delete()) == "rrar"
-    assert outcomes(put("services", ID="s", Namespace="shop"), delete("default"), delete()) == "ra"
+    assert outcomes([], delete(), register, delete("default"), delete(), delete()) == "rrur"
+    assert outcomes(put("services", ID="s", Namespace="shop"), delete("default"), delete()) == "ru"
     assert outcomes([], register, delete(sender=by_client), delete()) == "r"
     assert outcomes([], None, delete()) == "u"
 
