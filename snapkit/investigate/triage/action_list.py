@@ -96,7 +96,9 @@ class ListWriter:
         for actions in objects:
             objects_with.update(set(map(_kind_of_change, actions)))
 
-        def rank(actions: Sequence[Action]) -> tuple[bool, bool, bool, bool, int]:
+        def rank(actions: Sequence[Action]) -> tuple[int, ...]:
+            if actions[0].is_cluster_restore:
+                return ()
             commonness = min(objects_with[_kind_of_change(action)] for action in actions)
             has_indicator = any(map(self._texts.has_indicator, actions))
             is_automation = commonness > MANY_OBJECTS and not has_indicator

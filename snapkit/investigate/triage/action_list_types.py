@@ -77,6 +77,11 @@ class Line(NamedTuple):
     def __repr__(self) -> str:
         return f"<Line {self.place}>"  # An action has unmasked records.
 
+    @property
+    def restores(self) -> list[Entry]:
+        """The restores of the whole cluster. They are displayed first, because they can explain the findings."""
+        return [entry for entry in self.entries if entry.actions[0].is_cluster_restore]
+
 
 class FollowUp(NamedTuple):
     """A row below an error: the actions of its trail on one object."""
