@@ -6,7 +6,7 @@ import gc
 import hashlib
 import pickle
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
@@ -20,6 +20,7 @@ from snapkit.investigate.redact.events import EventRedactor
 from snapkit.investigate.redact.known_secrets import KnownSecrets
 from snapkit.investigate.redact.profiles import Profile
 from snapkit.investigate.redact.pseudonyms import Pseudonyms
+from snapkit.investigate.redact.service_names import ServiceName, without_value
 from snapkit.investigate.redact.structs import StructRedactor
 from snapkit.investigate.redact.values import ValueRedactor
 
@@ -45,9 +46,16 @@ class RecordRedactor:
     """Redacts records. It can be sent to a worker process."""
 
     def __init__(
-        self, profile: Profile, key: bytes, known: KnownSecrets, algorithm: int, namespaces: tuple[str, ...] = ()
+        self,
+        profile: Profile,
+        key: bytes,
+        known: KnownSecrets,
+        service_names: Mapping[bytes, ServiceName],
+        algorithm: int,
+        namespaces: tuple[str, ...] = (),
     ) -> None:
-        self._arguments = pickle.dumps((profile, key, known, algorithm, namespaces))
+        self._arguments = pickle.dumps((profile, key, known, service_names, algorithm, namespaces))
+        self._service_names = service_names
         self._known = known
         # The prefix provides domain separation from other hashes of the key. Changing it would change all pseudonyms.
         pseudonym_key = hashlib.sha256(b"snapkit redact\0" + key).digest()
@@ -68,11 +76,19 @@ class RecordRedactor:
         redact_record = partial(self._structs.record, batch.byte)
         if BY_BYTE[batch.byte].table == "allocs":
             return self.redact_with(lambda alloc: redact_record(self._without_quotes(alloc)), batch)
+        if BY_BYTE[batch.byte].table == "services" and self._service_names:
+            renamed = partial(without_value, names=self._service_names, replace=self._replace_visibly)
+            return self.redact_with(lambda service: redact_record(renamed(service)), batch)
         return self.redact_with(redact_record, batch)
+
+    def _replace_visibly(self, value: bytes) -> bytes:
+        """Replace a value so that a check can tell. A short one can be its own pseudonym by chance."""
+        pseudonym = self.names.secret(value)
+        return self.names.secret(value, recognisable=True) if pseudonym == value else pseudonym
 
     def _without_quotes(self, alloc: Buffer) -> Buffer:
         """Replace what task events quote from the job: first whole values, then the parts that errors show."""
-        return self._events.record(self._quotes.record(alloc, self.names.secret))
+        return self._events.record(self._quotes.record(alloc, self._replace_visibly))
 
     def _replace_quote(self, secret: bytes) -> str:
         return text(self.names.secret(secret))

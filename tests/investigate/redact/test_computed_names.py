@@ -11,7 +11,11 @@ from tests.support import samples
 
 
 def snapshot(pattern="web", name="web", message="Task started by client", *, has_alloc=True):
-    task = {"Name": "main", "Services": [{"Name": pattern}], "Templates": [{"EmbeddedTmpl": "{{ .x }}"}]}
+    task = {
+        "Name": "main",
+        "Services": [{"Name": pattern}],
+        "Templates": [{"EmbeddedTmpl": "{{ nomadVar `shared/db` }}"}],
+    }
     job = {"Namespace": "default", "ID": "store-front", "TaskGroups": [{"Name": "g", "Tasks": [task]}]}
     owner = {"Namespace": "default", "JobID": "store-front"}
     events = [{"Type": "Template", "DisplayMessage": message}]
@@ -49,14 +53,41 @@ def test_the_copy_lacks_the_value_and_the_check_finds_it_in_the_original(case, p
     assert {"ServiceName", "TaskStates.main.Events[0].DisplayMessage"} & set(paths)
 
 
+@pytest.mark.parametrize("profile", ["share", "training", "strict"])
+@pytest.mark.parametrize("value", ["Zq7xk2", "prod", "production", "42", "x"])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "hook-{}",
+        "Missing: nomad.var.block(keys/{}@default.global)",
+        "validate: service (a_{}) failed validation: Service name must be valid",
+    ],
+)
+def test_a_short_or_plain_value_is_replaced_too(text, value, profile, tmp_path):
+    text = text.format(value)
+    original = snapshot("hook-${PW}", text) if text.startswith("hook") else snapshot(message=text)
+    assert text.encode() not in redacted(original, tmp_path, profile)
+    found = leaks(original, original)
+    assert COPY in set(found["Detector"])
+    assert text not in found.to_csv()
+
+
+def test_a_short_value_stays_in_unrelated_text(tmp_path):
+    redacted(snapshot("hook-${PW}", "hook-main"), tmp_path)
+    with snapkit.open(tmp_path / "copy.snap") as copy:
+        [service] = copy.objects("services")
+    assert service["ServiceName"] != "hook-main"
+    assert service["ID"] == f"_nomad-task-a-main-{service['ServiceName']}-"
+
+
 @pytest.mark.parametrize(
     "case",
     [
         {"pattern": "literal-name-1", "name": "literal-name-1"},
         {"pattern": "web-${node.unique.name}-${NOMAD_ALLOC_INDEX}", "name": "web-worker-17-0"},
-        {"pattern": "api-${TIER}", "name": "api-production"},
         {"pattern": "${APP}", "name": "store-front"},
         {"message": "Missing: nomad.var.block(nomad/jobs/store-front@default.global)"},
+        {"message": "Missing: nomad.var.block(shared/db@default.global)"},
     ],
     ids=str,
 )
