@@ -19,7 +19,7 @@ def unknown_health(cluster: ClusterState, job: Job, allocs: Sequence[Alloc], *, 
     `works`: whether the job has all its allocations. Its evaluations don't matter then.
     """
     for field, value, path in _unknown_values(cluster, job, allocs, works=works):
-        why = f"{field} is {value!r:.60}, which snapkit does not know"
+        why = f"{field} is {cluster.masked(value)!r:.60}, which snapkit does not know"
         return JobHealth("unknown", why, (path,), works=None, faults=(Fault(Kind.UNKNOWN_VALUE, why),))
     return None
 

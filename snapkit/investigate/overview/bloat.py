@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from snapkit._internal.display.text import joined, size_text
 from snapkit._internal.model.scheduling import Eval
+from snapkit._internal.schema.credentials import Mask, mask_credentials
 from snapkit._internal.shortening import shorten
 from snapkit.analysis.health.cluster_health import ClusterHealth
 from snapkit.errors import SnapshotError
@@ -39,25 +40,25 @@ def bloat_facts(workload: ClusterHealth) -> Iterator[Fact]:
 
 
 def _backlog_facts(workload: ClusterHealth) -> Iterator[Fact]:
-    cluster = workload.cluster
+    cluster, mask = workload.cluster, workload.snapshot.mask
     if workload.backlog:
         is_large = len(cluster.backlog) >= LARGE_BACKLOG
-        sentences = _describe_eval_sources(cluster.backlog) if is_large else []
+        sentences = _describe_eval_sources(cluster.backlog, mask) if is_large else []
         if cluster.is_paused:
             sentences.append("The eval broker is paused")
         yield Fact("Pending evaluations", ". ".join([workload.backlog, *sentences]), is_large)
     blocked = [each for each in cluster.evals.values() if each.Status == "blocked"]
     if len(blocked) >= LARGE_BACKLOG:
-        yield Fact("Blocked evaluations", ". ".join([f"{len(blocked):,}", *_describe_eval_sources(blocked)]))
+        yield Fact("Blocked evaluations", ". ".join([f"{len(blocked):,}", *_describe_eval_sources(blocked, mask)]))
 
 
-def _describe_eval_sources(evals: Sequence[Eval]) -> list[str]:
+def _describe_eval_sources(evals: Sequence[Eval], mask: Mask) -> list[str]:
     """Return a sentence about the jobs of some evaluations, and one about their triggers, without full stops."""
     jobs: Counter[str] = Counter()
     for (namespace, job), count in Counter(map(attrgetter("Namespace", "JobID"), evals)).items():
         parent = job_of_run(job)
         noun = "job" if parent == job else "runs of job"
-        jobs[f"{noun} {namespace}/{parent}"] += count
+        jobs[mask_credentials(f"{noun} {namespace}/{parent}", mask)] += count
     triggers = Counter(map(attrgetter("TriggeredBy"), evals))
     spread = f"They belong to {len(jobs):,} jobs, none of which has more than {max(jobs.values()):,}"
     by_job = _describe_shares(jobs, "belong", "to") or spread
