@@ -45,7 +45,9 @@ _PASSES_FIRST = re.compile(
     r"OPERATOR_CAST|STRUCT_EXTRACT|LAMBDA|->>|json(_extract(_string|_path|_path_text)?|_each|_tree)?|to_json|unnest"
     r"|flatten|map_(values|entries)|(list|array)_(distinct|filter|transform|apply)|(first|last|nth)_value"
 )
-_PASSES_ALL = re.compile(r"COLUMN_REF|POSITIONAL_REFERENCE|STAR|SUBQUERY|GROUPING_FUNCTION|row|struct_pack|probed")
+_PASSES_ALL = re.compile(
+    r"COLUMN_REF|POSITIONAL_REFERENCE|STAR|SUBQUERY|GROUPING_FUNCTION|row|struct_pack|cast_to_type|probed"
+)
 #: The operations that read a text, but only count or pass on the items of these types.
 _PASSES_TYPES = {
     **dict.fromkeys(("len", "length", "array_length", "ARRAY_SLICE"), r"\]$"),

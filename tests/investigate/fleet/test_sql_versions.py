@@ -102,11 +102,27 @@ def upgrading(tmp_path_factory):
         ("""SELECT min(json_extract_string(Attributes, '$."nomad.version"')) FROM nodes""", VERSIONS[:1]),
         ("SELECT split_part(v, '.', 2) FROM mixed WHERE v LIKE '1.9%' AND v != '7.7.7'", ["9", "9"]),
         ("SELECT coalesce(v, 'unknown') FROM mixed WHERE position = 5", ["unknown"]),
+        ("SELECT coalesce(v, 'unknown') FROM mixed GROUP BY 1 ORDER BY 1", ["unknown", *VERSIONS]),
+        ("SELECT ifnull(v, '0.1.0') AS w FROM mixed GROUP BY ifnull(v, '0.1.0') ORDER BY w", ["0.1.0", *VERSIONS]),
+        ("SELECT max(coalesce(Attributes->>'nomad.version', '')) FROM nodes WHERE CreateIndex < 4", VERSIONS[3:4]),
+        ("SELECT coalesce(position, '7') + 1 FROM mixed WHERE v = '1.10.0'", [4]),
     ],
 )
 def test_an_attribute_with_a_version_is_ordered_by_value(upgrading, query, expected):
     mixed = "WITH mixed AS (SELECT CreateIndex AS position, Attributes->>'nomad.version' AS v FROM nodes)"
     assert list(upgrading.sql(f"{mixed} {query}").iloc[:, 0]) == expected
+
+
+@pytest.mark.parametrize("values", ["ANY (['1.9.0', '1.10.0'])", "ALL (SELECT '1.10.0')", "ANY (VALUES ('1.10.0'))"])
+def test_a_comparison_with_several_quoted_versions_is_refused(upgrading, values):
+    with pytest.raises(SnapshotError, match="one version at a time"):
+        upgrading.sql(f"SELECT ID FROM nodes WHERE (Attributes->>'nomad.version') < {values}")
+
+
+def test_a_default_for_a_masked_value_works_beside_a_version(catalog):
+    query = "SELECT coalesce(Meta->>'rack', 'none') AS rack, count(*) {} FROM nodes GROUP BY 1 ORDER BY 1"
+    with_version = catalog.sql(query.format(", max(Attributes->>'nomad.version')"))
+    assert with_version.iloc[:, :2].equals(catalog.sql(query.format("")))
 
 
 def test_a_masked_version_is_refused(catalog):
