@@ -10,9 +10,11 @@ from tests.support import samples
 WRITTEN = {"CreateIndex": 1, "ModifyIndex": 1}
 
 
-def job(name, *, sticky=False, migrate=False, port=0, kind="service", **fields):
+def job(name, *, sticky=False, migrate=False, port=0, poststop=False, kind="service", **fields):
     group = {"Name": "g", "Count": 1, "EphemeralDisk": {"Sticky": sticky, "Migrate": migrate}}
     group["Update"] = {"MaxParallel": 1}
+    if poststop:
+        group["Tasks"] = [{"Name": "main"}, {"Name": "tidy", "Lifecycle": {"Hook": "poststop"}}]
     if port:
         group["Networks"] = [{"ReservedPorts": [{"Value": port}]}]
     return {"Namespace": "default", "ID": name, "Type": kind, "TaskGroups": [group], "Version": 0} | WRITTEN | fields

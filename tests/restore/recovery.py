@@ -142,7 +142,7 @@ def offered(recovery, probes=FOLLOWS, *, answer=True, counts_down=False, keeps_s
     operator = Operator(answer, counts_down)
     recovery.upload()
     recovery.session.dialog = operator
-    recovery.session.is_already_applied = lambda: keeps_state or not operator.offers
+    recovery.session.is_already_applied = lambda: keeps_state
     recovery.steps = recovery.check(probes, **options)
     return operator
 

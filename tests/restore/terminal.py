@@ -1,20 +1,23 @@
 """Runs a command with all three of its streams on a terminal."""
 
 import os
+import signal
 import subprocess
 import sys
 from contextlib import suppress
 
 PROMPT_ENDS = (b"to restore: ", b"to write this: ", b"to roll back: ", b"[Y/n] ", b"[y/N] ")
+WAIT_FOR_AGENTS = b"snapkit takes the last step by itself"
 END_OF_INPUT = "\x04"
 #: An answer that ends the process, as a lost connection does.
 HANG_UP = object()
 
 
-def at_terminal(arguments, answers, environment):
+def at_terminal(arguments, answers, environment, restart_agents=None):
     """Answer each prompt when it appears, and later ones with Ctrl-D. Return the exit status and the screen.
 
-    An answer is the keys to type, `HANG_UP`, or a function that returns the keys.
+    An answer is the keys to type, `HANG_UP`, or a function that returns the keys. If the command waits for the
+    restart of agents, call `restart_agents`, or else press Ctrl-C.
     """
     ours, theirs = os.openpty()
     command = [sys.executable, "-m", "snapkit", *map(str, arguments)]
@@ -25,7 +28,13 @@ def at_terminal(arguments, answers, environment):
         os.close(theirs)
         try:
             while chunk := _read(ours):
+                earlier_waits = output.count(WAIT_FOR_AGENTS)
                 output += chunk
+                if output.count(WAIT_FOR_AGENTS) > earlier_waits:
+                    if restart_agents:
+                        restart_agents()
+                    else:
+                        process.send_signal(signal.SIGINT)
                 if not output.endswith(PROMPT_ENDS):
                     continue
                 answer = next(remaining, END_OF_INPUT)

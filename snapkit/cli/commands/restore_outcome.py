@@ -59,9 +59,9 @@ def wait_for_last_restart(outcome: Outcome, pending: Callable[[], object]) -> No
         "snapkit takes the last step by itself. Leave it running, and restart the agents from another terminal. "
         f"It waits for up to {RESTART_MINUTES} minutes, or until you press Ctrl-C."
     )
-    echo(*replace(screen, steps=[*steps, Line(text)], closing=()).lines(width=width()))
+    entries = read(outcome.journal)
     with suppress(KeyboardInterrupt), phase("Waiting for you to restart the agents"):
-        entries = read(outcome.journal)
+        echo(*replace(screen, steps=[*steps, Line(text)], closing=()).lines(width=width()))
         # Another command may have gone on meanwhile, even with a rollback, whose jobs nobody has asked to restart.
         if not poll(pending, RESTART_MINUTES * 60, pause=2) and read(outcome.journal) == entries:
             return

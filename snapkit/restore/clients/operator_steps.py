@@ -87,7 +87,10 @@ def operator_steps(
     freed = {stopped.node for stopped in workloads.leftovers} & full
     opening = _open_nodes(client, [dead for dead in left if dead.node in full], restarted=freed)
     if hands_over:
-        steps += [*restart(blocked | freed), *opening]
+        due = blocked | freed
+        if due and not (left or in_place):  # This is the last round of restarts, so it can do the tidying up too.
+            due |= _nodes_to_tidy(client, workloads).difference(unproven)
+        steps += [*restart(due), *opening]
     else:
         steps += [*restart(freed), *_wait_for_reports([stopped for stopped in blocking if stopped.node in freed])]
         steps += [step for step in opening if step.command]
@@ -113,6 +116,14 @@ def _blocking_allocations(workloads: Workloads, explained: set[JobKey]) -> list[
     colliding = {stopped for _, stopped in workloads.shared_ports()}
     colliding.update(workloads.overbooking, displacing_allocations(workloads))
     return [stopped for stopped in workloads.leftovers if stopped.job in down or stopped in colliding]
+
+
+def _nodes_to_tidy(client: Client, workloads: Workloads) -> set[str]:
+    """Return the IDs of the nodes on which a restart of the agent frees the stopped allocations, and starts nothing."""
+    stopped = read_dead_allocations(client, workloads.leftovers)
+    busy = {each.node for each in workloads.allocations if each.state != "running"}
+    busy.update(each.allocation.node for each in stopped if not each.is_disposable)
+    return {each.allocation.node for each in stopped} - busy
 
 
 def restart_step(nodes: Iterable[str], *, is_first: bool, last: str = "") -> OperatorStep:

@@ -133,13 +133,14 @@ class StepList:
         """Add the step for the saved data, with the repair that follows it. In a shell, they are one command."""
         text = step.text if step.command else "Put the saved data back."
         command = step.command or self._session.sticky_script.command("put-back")
+        then = f"Then {repair.text[0].lower()}{repair.text[1:]}" if repair else ""
         # Without a list of saved disks, the script can fail although the jobs can be restarted.
-        if repair is not None and step.command and not remedy("same_repair"):
-            self._show(numbered(number, f"{text} {repair.text}"), f"{command} && {repair.command}")
+        if repair and step.command and not remedy("same_repair"):
+            self._show(numbered(number, f"{text} {then}"), f"{command} && {repair.command}")
             return
         self._show(numbered(number, text), command)
-        if repair is not None:
-            self._show(Line(repair.text, "item"), repair.command)
+        if repair:
+            self._show(Line(then, "item"), repair.command)
 
     def _show_with_long_commands(self, number: str, text: str, commands: Iterable[str]) -> None:
         """Add a step whose commands stand apart from the list, under a caption."""

@@ -158,7 +158,7 @@ def is_purged(job: JobEffect) -> bool:
     return job.definition == "goes away"
 
 
-def loses_logs(job: JobEffect) -> bool:
+def _loses_logs(job: JobEffect) -> bool:
     return any((job.stopping, job.disconnected, job.finished, job.dead, job.may_be_replaced))
 
 
@@ -375,7 +375,7 @@ def _other_data(job: JobEffect, most: int = MAX_NAMES) -> list[_Phrase]:
         named = {volume.name for volume in job.volumes}
         if claimed := [name for name in job.csi_claims.volumes if name not in named]:
             phrases.append(_Phrase(f"CSI volume {listed(claimed, most)}: stale claim", "stale CSI claim"))
-    if loses_logs(job) and not (phrases or job.disks or job.possible_disks):
+    if _loses_logs(job) and not (phrases or job.disks or job.possible_disks):
         phrases.append(_Phrase("logs"))
     if is_purged(job):
         phrases.append(_Phrase("job definition"))

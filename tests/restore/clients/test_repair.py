@@ -198,7 +198,7 @@ def test_a_static_port_moves_to_another_node_or_waits_for_one_restart(journal):
     _, workloads = repaired(cluster, journal)
     assert cluster.nodes_of("proxy") == ["n0"]
     assert (workloads.shared_ports(), workloads.down) == ([], (("default", "ingress"),))
-    assert [step.restart_nodes for step in workloads.steps] == [("n0", "n1")]
+    assert [step.restart_nodes for step in workloads.steps] == [("n0", "n1", "n2")], "the same round frees n2"
 
 
 @pytest.mark.runs("always")

@@ -22,6 +22,7 @@ from snapkit.restore.outcome.restart_offer import MAX_QUESTIONS, may_offer, safe
 from tests.restore.recovery import FOLLOWS, IGNORES, REPAIR, Operator, offered
 
 SECOND = 10**9
+WITH_VOLUME = {"Volumes": {"data": {"Type": "host"}}}
 
 
 def first_stop(recovery, probes=FOLLOWS, **options):
@@ -208,7 +209,7 @@ def test_replicas_with_data_wait_for_their_newer_tasks_too(recovery, group):
 
 
 def test_the_offer_has_only_safe_jobs_and_comes_after_their_newer_tasks(recovery):
-    recovery.release("web", ["n0", "n1"])
+    recovery.release("web", ["n0", "n1"], group=WITH_VOLUME)
     recovery.release("db", sticky=True)
     recovery.release("csi", group={"Volumes": {"data": {"Type": "csi"}}})
     recovery.release("report", kind="batch")
@@ -228,16 +229,35 @@ def test_each_job_that_was_stopped_has_its_own_question_and_enter_leaves_it_down
     recovery.newer[-1]["Job"]["TaskGroups"][0]["Count"] = 0
     recovery.release("stopped")
     recovery.newer[-1]["Job"]["Stop"] = True
-    _, *others = offered(recovery, answer="Enter").offers
-    assert others == [
+    assert offered(recovery, answer="Enter").offers == [
         RestartOffer((), (("default", name),), default=False) for name in ("deleted", "scaled", "stopped")
     ]
     assert recovery.restarted == {"web"}
 
 
 @pytest.mark.runs("always")
+@pytest.mark.parametrize(("sees_exits", "asked"), [(True, ["files"]), (False, ["files", "single"])])
+def test_only_a_job_with_a_volume_or_a_possible_second_copy_needs_a_question(recovery, sees_exits, asked):
+    recovery.release("web", ["n0", "n1"])
+    recovery.release("single")
+    recovery.release("files", group=WITH_VOLUME)
+    recovery.cluster.has_acls = sees_exits
+    offers = offered(recovery, answer=False).offers
+    assert [name for offer in offers for _, name in offer.down] == asked
+    assert recovery.restarted == {"web", "single", "files"}.difference(asked)
+
+
+def test_after_the_first_outcome_no_job_is_restarted_unasked(recovery):
+    recovery.release("web", ["n0", "n1"])
+    recovery.journal.write("upload", "begun")
+    recovery.journal.end("restored", "")
+    operator = offered(recovery, answer=False)
+    assert (len(operator.offers), recovery.cluster.writes) == (1, [])
+
+
+@pytest.mark.runs("always")
 def test_a_no_writes_nothing(recovery):
-    recovery.release("web")
+    recovery.release("web", group=WITH_VOLUME)
     assert offered(recovery, answer=False).offers
     assert (recovery.cluster.writes, recovery.checked.report.ok) == ([], False)
 
@@ -245,7 +265,7 @@ def test_a_no_writes_nothing(recovery):
 @pytest.mark.runs("always")
 def test_a_yes_writes_nothing_if_another_state_was_restored_during_the_question(recovery, monkeypatch):
     monkeypatch.setattr(procedure, "check_state", mock.Mock(side_effect=ClusterError("Checked again.")))
-    recovery.release("web")
+    recovery.release("web", group=WITH_VOLUME)
     with pytest.raises(ClusterError, match="Checked again"):
         offered(recovery, keeps_state=False)
     assert recovery.cluster.writes == []
@@ -335,8 +355,8 @@ def test_enter_restarts_no_job_that_may_have_been_stopped_on_purpose(recovery, h
 
 
 def test_the_offer_names_the_jobs_that_a_static_port_may_keep_down(recovery):
-    recovery.release("web")
-    recovery.release("ingress", kind="system", port=443)
+    recovery.release("web", group=WITH_VOLUME)
+    recovery.release("ingress", kind="system", port=443, group=WITH_VOLUME)
     (offer,) = offered(recovery).offers
     assert offer.with_static_ports == (("default", "ingress"),)
 

@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from snapkit._internal.remedies import advice_for
 from snapkit.cli.commands.restore_dialog import TerminalDialog
 from snapkit.restore.dialog import RestartOffer
 from snapkit.restore.messages import CHECKS
@@ -39,13 +40,13 @@ def test_each_job_has_one_row_and_data_comes_before_the_restart(recovery):
     assert all(step.command in commands.splitlines() for step in recovery.steps[:2])
 
 
-@pytest.mark.parametrize(("sticky", "count"), [(True, 5), (False, 4)])
-def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky, count):
+@pytest.mark.parametrize(("sticky", "first"), [(True, 1), (False, 3)])
+def test_on_new_servers_the_steps_keep_the_numbers_of_the_plan(recovery, sticky, first):
     recovery.lose("db", sticky=sticky)
     recovery.upload()
     lines, _ = shown(recovery, recovery.check(IGNORES))
-    assert numbers(lines) == [f"{number}." for number in range(1, count + 1)]
-    assert done(lines) == (["2."] if sticky else ["1.", "2."]), "snapkit does not know whether the data was saved"
+    assert numbers(lines) == [f"{number}." for number in range(first, 5)]
+    assert done(lines) == (["2."] if sticky else []), "snapkit does not know whether the data was saved"
     assert recovery.journal.path.with_name("j.disks.txt").exists() is sticky
     assert "0 not running, 0 unknown, 1 may still run in a newer version" in recovery.checked.workloads.summary
     assert "not running" not in recovery.checked.verdict
@@ -107,15 +108,15 @@ def test_the_list_after_the_last_step_of_the_plan_begins_at_1(recovery):
 def test_an_unplanned_step_does_not_move_the_numbers_of_the_plan(recovery):
     recovery.upload()
     lines, _ = shown(recovery, recovery.check(silent={"n1"}))
-    assert numbers(lines) == ["1.", "2.", "3.1.", "3.2.", "4."]
+    assert numbers(lines) == ["3.1.", "3.2.", "4."]
 
 
 @pytest.mark.parametrize(
     ("progress", "unsaved", "expected"),
     [
-        ("ready", False, ["1.", "2.", "3.", "4."]),
+        ("ready", False, ["1.", "2.", "3."]),
         ("unknown", False, ["1.", "2.", "3."]),
-        ("ready", True, ["2.", "3.", "4."]),
+        ("ready", True, ["2.", "3."]),
     ],
 )
 def test_a_step_is_done_only_if_that_was_read(recovery, progress, unsaved, expected):
@@ -129,7 +130,20 @@ def test_a_step_is_done_only_if_that_was_read(recovery, progress, unsaved, expec
     recovery.session.record_disks(DiskRecord((disk,)))
     recovery.checked = replace(recovery.checked, arrivals=[Arrival(disk, ("default", "db"), progress, "n0")])
     lines, _ = shown(recovery, [repair])
-    assert (numbers(lines), done(lines)) == (["1.", "2.", "3.", "4.", "5."], expected)
+    assert (numbers(lines), done(lines)) == (["1.", "2.", "3.", "4."], expected)
+    assert ("Done: the replicas have 1 of 1 saved disk." in lines) is (progress == "ready")
+
+
+@pytest.mark.parametrize("front_end", ["command", "runbook"])
+def test_the_saved_data_and_the_repair_are_one_step_and_in_a_shell_one_command(recovery, front_end):
+    recovery.lose("db", sticky=True)
+    recovery.upload()
+    *steps, put_back, repair = recovery.check(IGNORES)
+    with advice_for(front_end):
+        lines, _ = shown(recovery, [*steps, put_back._replace(command="bash s put-back"), repair])
+    assert numbers(lines)[-2:] == ["3.", "4."]
+    commands = [line for line in lines if "put-back" in line or REPAIR in line]
+    assert commands == ([f"bash s put-back && {REPAIR}"] if front_end == "command" else ["bash s put-back", REPAIR])
 
 
 def test_only_a_probe_shows_that_an_agent_needs_no_second_restart(recovery):

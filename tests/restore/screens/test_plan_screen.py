@@ -71,7 +71,7 @@ def test_each_job_has_one_row_and_lost_data_comes_first(busy):
     ]
     *_, undo, decision, _, disclaimer, confirmation = busy.to_text().splitlines()
     assert decision == "Plan: 4 running jobs are interrupted. 1 job is PURGED. 2 sticky disks are DELETED unless saved."
-    assert undo == "You can undo the restore, but that brings back no logs or unsaved disks."
+    assert undo == "You can undo the restore, but that brings back no unsaved disks."
     assert "changed nothing" in disclaimer
     assert confirmation.startswith("To confirm, type cccccccc")
     assert all("down on ALL NODES until you restart the agent on one (a)" in display for display in displays(busy))
@@ -243,12 +243,29 @@ def test_a_plan_with_sticky_disks_does_not_name_recover():
 
 def test_a_step_that_is_over_is_shown_as_done():
     steps = [line.text for line in plan_screen(with_saved_disks(released(DB))).steps if line.kind == "item"]
-    assert [step.split()[:2] for step in steps] == [
-        ["1.", "Done:"],
-        ["2.", "Restore."],
-        ["3.", "Put"],
-        ["4.", "Restart"],
-    ]
+    assert [step.split()[:2] for step in steps] == [["1.", "Done:"], ["2.", "Restore."], ["3.", "Put"]]
+
+
+@pytest.mark.parametrize("kind", ["restore", "new servers", "rollback"])
+def test_the_screen_names_the_poststop_tasks_that_can_run_again_and_the_agents_to_restart(kind):
+    replaced, collected, kept, added = (job(name, poststop=True) for name in ("replaced", "collected", "kept", "added"))
+    plain = job("plain")
+    backup = state([alloc("r", replaced), alloc("c", collected, node="two"), alloc("k", kept), alloc("p", plain)])
+    ended = [alloc("r", replaced, runs=False), alloc("p", plain, runs=False)]
+    live = state([*ended, alloc("k", kept), *(alloc(f"new-{each['ID']}", each) for each in (replaced, added, plain))])
+    is_new = kind == "new servers"
+    plan = plan_of(samples.archive({}) if is_new else live, backup, are_new_servers=is_new)
+    screen = rollback_screen(plan, "here", None, (), plan.jobs) if kind == "rollback" else plan_screen(plan)
+    (warning,) = (line for line in screen.lines() if "poststop" in line)
+    assert re.findall(r"default/(\w+)", warning) == ["collected", *["kept"] * is_new, "replaced"]
+    nodes = "one, two once more" if is_new else "one"
+    assert f"restart the Nomad agent on {nodes} if" in screen.steps[-1].text
+    assert all("poststop" in display for display in displays(plan))
+
+
+def test_a_prompt_has_no_footnote_about_the_restart():
+    screen = Request(["n"]).screen(released(job("api")), is_prompt=True)
+    assert (screen.table.footnotes, screen.table.rows[0][4]) == ([], "down until restarted")
 
 
 def test_a_finished_job_that_is_purged_raises_no_alarm_and_comes_last():
@@ -284,7 +301,7 @@ def test_an_undo_is_promised_only_where_there_is_one():
 def test_the_command_announces_no_offer_if_it_restarts_the_jobs_unasked(restart_lost):
     with advice_for("command"):
         (footnote,) = Request(["n"], restart_lost=restart_lost).screen(released(job("api"))).table.footnotes
-    assert ("offers" in footnote, "--restart-lost" in footnote) == (not restart_lost, False)
+    assert ("prompt" in footnote, "--restart-lost" in footnote) == (not restart_lost, False)
 
 
 def test_the_next_command_keeps_an_accepted_loss(capsys):
@@ -362,7 +379,7 @@ def test_only_the_old_servers_announce_an_offer_to_restart(are_new_servers):
     plan = on_new_servers if are_new_servers else released(web)
     with advice_for("command"):
         (footnote,) = plan_screen(plan).table.footnotes
-    assert ("offers" in footnote) == (not are_new_servers)
+    assert ("prompt" in footnote) == (not are_new_servers)
 
 
 @pytest.mark.runs("always")

@@ -5,6 +5,8 @@ A task that its client is still stopping does not count as running either.
 
 import os
 import shutil
+import subprocess
+import sys
 import time
 from contextlib import contextmanager
 from itertools import pairwise
@@ -22,7 +24,8 @@ from snapkit.restore.journal import read
 from snapkit.restore.restore import apply_restore, plan_restore, resume_restore
 from snapkit.snapshot.edit import edited
 from tests.restore.terminal import END_OF_INPUT, HANG_UP, at_terminal
-from tests.support.agents import agent, bootstrap, servers, until, wait_for_key, wait_for_leader
+from tests.support.agents import agent, binary, bootstrap, servers, until, wait_for_key, wait_for_leader
+from tests.support.recipes import recipe
 from tests.support.reports import wait_for_last_reports
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="a client needs root")
@@ -57,6 +60,8 @@ class Lab:
             task = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", script]}}
             task |= {"KillTimeout": seconds * 10**9, "Resources": {"CPU": 20, "MemoryMB": 32}}
             group = {"Name": "g", "Count": 1, "Tasks": [task], "Update": {"MaxParallel": 0}}
+            if name == "with-port":
+                group["Networks"] = [{"ReservedPorts": [{"Label": "http", "Value": 8080}]}]
             self.client.put("/v1/jobs", {"Job": {"ID": name, "Datacenters": ["dc1"], "TaskGroups": [group]}})
         self.wait_for(release)
 
@@ -98,7 +103,11 @@ class Lab:
         shutil.rmtree(self.server.data)
         self.server.start()
         wait_for_leader(self.server.address)
-        until(lambda: Client(self.server.address, token="").put("/v1/acl/bootstrap", {"BootstrapSecret": self.token}))
+        line = recipe("restore-new-servers", "nomad acl bootstrap").strip().replace("night.snap", str(self.backup))
+        path = os.pathsep.join([str(Path(binary()).parent), str(Path(sys.executable).parent), os.environ["PATH"]])
+        variables = os.environ | {"NOMAD_ADDR": self.server.address, "PATH": path}
+        done = subprocess.run(["bash", "-c", line], env=variables, capture_output=True, text=True, check=False)
+        assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
         wait_for_key(self.server.address, self.token)
 
 
@@ -197,9 +206,25 @@ def test_an_allocation_that_returns_is_not_running_before_its_client_reports_it(
         assert (outcome.ok, outcome.workloads.not_running) == (False, [("default", "slow")])
 
 
+def test_at_a_terminal_one_answer_and_a_restart_of_the_agent_finish_the_restore(folder):
+    with released(folder, {"with-port": 1}) as lab:
+
+        def restart_agent():
+            lab.worker.stop(graceful=True)
+            lab.worker.start()
+
+        environment = {"NOMAD_ADDR": lab.server.address, "NOMAD_TOKEN": lab.token}
+        cluster_id = f"{plan_restore(lab.client, lab.backup).confirmation}\n"
+        restore = ["restore", lab.backup, "--journal", lab.journal]
+        status, screen = at_terminal(restore, [cluster_id], environment, restart_agent)
+        assert (status, "[Y/n]" in screen, "takes the last step by itself" in screen) == (0, False, True), screen
+        lab.assert_turns("old", "new", "old")
+
+
 @pytest.mark.runs("release")
 def test_at_a_terminal_the_prompts_survive_a_second_enter_a_lost_connection_and_a_colleague(folder):
-    with released(folder, {"slow": 10}) as lab:
+    # Without ACLs, the exit of the newer task is only assumed, so the command asks before it restarts the job.
+    with released(folder, {"slow": 10}, acls=False) as lab:
         environment = {"NOMAD_ADDR": lab.server.address, "NOMAD_TOKEN": lab.token}
         cluster_id = f"{plan_restore(lab.client, lab.backup).confirmation}\n"
         restore = ["restore", lab.backup, "--journal", lab.journal]
