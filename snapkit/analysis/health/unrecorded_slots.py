@@ -2,7 +2,7 @@
 
 By default, Nomad collects the ended allocations of system and sysbatch jobs after an hour, and does not replace them.
 The nodes still show where a system job should run, and a job's summary still counts how its allocations ended.
-The summary counts an allocation that a user stopped as complete, so that stop is no longer visible.
+The summary counts a stopped allocation as complete. Only a drain leaves a trace, and `nomad alloc stop` does not.
 Source: gcEval in nomad/core_sched.go, and scheduler/reconciler/reconcile_node.go, in Nomad.
 """
 
@@ -147,11 +147,23 @@ def _with_collected_results(cluster: ClusterState, job: Job, group: JobGroup, fo
         gaps = (nodes & cluster.placement.index.ready if recorded else nodes).bit_count()
     gaps = max(gaps - len(unplaced), 0 if recorded or unplaced else 1)
     # The summary adds up all versions and all attempts, so a success may have followed a failure, or preceded it.
+    why = ""
     if gaps and completed and failed and (job.Version > 0 or completed + failed > gaps):
         why = f"{counted(completed, 'allocation')} finished and {failed:,} failed, in an unknown order"
+    elif completed and not failed and _was_drained_meanwhile(cluster, job, group, recorded):
+        why = "a drain may have stopped allocations before they finished"
+    if why:
         fault = Fault(Kind.COLLECTED, reason(why, "they were garbage-collected"), group=group.Name)
         return [*recorded, *unplaced, Slot("unknown", fault.summary, faults=(fault,))]
     fault = collected_failure(group)
     failures = Slot("failed", fault.summary, faults=(fault,), copies=min(failed, gaps))
     successes = Slot("finished", copies=min(completed, gaps - failures.copies))
     return [*recorded, *unplaced, *(slot for slot in (failures, successes) if slot.copies)]
+
+
+def _was_drained_meanwhile(cluster: ClusterState, job: Job, group: JobGroup, recorded: Sequence[Slot]) -> bool:
+    """Whether the drain of a node ended while a sysbatch job ran. It ends that early if it stops the job there."""
+    start, end = job.JobModifyIndex, cluster.summary_of(job).ModifyIndex
+    drained = {node_id for index, node_id in cluster.drain_ends if start < index < end} - _nodes_of(recorded)
+    placement = cluster.placement
+    return job.is_system and bool(drained and placement.index.with_ids(drained) & placement.intended_nodes(job, group))

@@ -166,6 +166,13 @@ def test_the_summary_has_the_results_of_collected_allocations(spec, counts, expe
     assert judged(jobs=[job(Type="sysbatch", Status="dead") | spec], job_summaries=summary(**counts)) == expected
 
 
+@pytest.mark.parametrize(("index", "label"), [(5, "finished"), (45, "unknown"), (55, "finished")])
+def test_a_drain_while_a_sysbatch_job_ran_leaves_its_collected_result_unknown(index, label):
+    drained = OTHER | {"LastDrain": {}, "Events": [{"Message": "Node drain complete", "CreateIndex": index}]}
+    spec = job(Type="sysbatch", Status="dead", JobModifyIndex=10)
+    assert judged(jobs=[spec], nodes=[NODE, drained], job_summaries=summary(Complete=2))[0] == label
+
+
 SCHEDULE = {"Enabled": True, "Spec": "0 4 * * *", "ProhibitOverlap": True}
 
 
