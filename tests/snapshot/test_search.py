@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Any
@@ -534,6 +536,16 @@ def test_small_states_give_the_same_hits_without_the_fast_scan(
     scanned = snap.hits(wanted, regex=True, reveal=True)
     monkeypatch.setattr(search_scan, "MIN_SCANNED_BYTES", 1 << 20)
     assert snap.hits(wanted, regex=True, reveal=True) == scanned != []
+
+
+def test_the_scan_of_a_large_state_does_not_import_pandas() -> None:
+    script = (
+        "import sys, snapkit; from snapkit.snapshot import search_scan; search_scan.MIN_SCANNED_BYTES = 0; "
+        "assert snapkit.open(sys.argv[1]).hits('node-exporter', tables=['jobs']); "
+        "print('pyarrow' in sys.modules, 'pandas' in sys.modules)"
+    )
+    output = subprocess.check_output([sys.executable, "-c", script, path_of(WEDNESDAY)], text=True)
+    assert output.split() == ["True", "False"]
 
 
 def test_a_small_state_is_scanned_if_the_case_is_ignored(open_: Open, monkeypatch: pytest.MonkeyPatch) -> None:
