@@ -17,7 +17,7 @@ JOB = ("default", "web")
     ],
 )
 def test_a_job_is_said_not_to_run_only_if_it_is_counted_so(state, verdict, counts):
-    report = Report("backup", (Finding(JOB_DOWN, "error", "default/web", "It is down."),), levels=("check",))
+    report = Report("backup", (Finding(JOB_DOWN, "error", "default/web", "It is down.", ""),), levels=("check",))
     workloads = Workloads((), {JOB: state}, down=(JOB,))
     assert CheckResult(report, None, workloads, None).verdict == f"The state is correct, but {verdict}."
     assert counts in workloads.summary
