@@ -16,6 +16,7 @@ from snapkit.restore.journal import read
 from tests.browser.driving import PANEL, Lab, picture, run_all
 from tests.support.agents import RealServer, bootstrap, real_client, servers, until, wait_for_key
 from tests.support.machines import needs_root, processes_of
+from tests.support.proxy import Proxy, proxy_to
 from tests.support.reports import wait_for_last_reports
 
 WEEK = "data/nightly/intrusion"
@@ -251,3 +252,29 @@ def test_a_double_click_in_the_wizard_runs_each_step_once(
         confirm(second, "To restore")
         run_step(second, "Restore", new, "Restored", restores=3)
         assert [job["ID"] for job in client.jobs()] == ["web"]
+
+
+class WithoutClients(Proxy):
+    def translate(self, path, status, content):
+        return (500, b"rpc error") if path.startswith("/v1/client/") else (status, content)
+
+
+def test_the_wizard_remembers_that_the_operator_has_seen_the_processes(lab: Lab, browser, tmp_path: Path) -> None:
+    backup, journal = lab.folder / WEEK / "friday.snap", tmp_path / "restore.jsonl"
+    with snapkit.serve(backup) as cluster, proxy_to(cluster.address, WithoutClients) as proxy:
+        client = f"snapkit.Client({proxy.address!r}, token={cluster.token!r})"
+        cell = f"import snapkit\nsnapkit.RestoreWizard({client}, {str(backup)!r}, {str(journal)!r}, timeout=0)"
+        Client(cluster.address, token=cluster.token).put("/v1/namespace/newer", {"Name": "newer"})
+        with lab.page(browser, lab.write("seen", PATIENT, cell)) as page:
+            _, wizard = run_cells(page)
+            button(wizard, "Check").click()
+            confirm(wizard, "To restore")
+            button(wizard, "Restore").click()
+            expect(wizard.get_by_role("status")).to_contain_text("unknown whether")
+            picture(page, "wizard-unknown")
+            double_click(wizard, "I have seen the processes")
+            double_click(wizard, "Check again")
+            expect(wizard.get_by_role("status")).to_contain_text("The operator, not snapkit, has seen the processes")
+            expect(button(wizard, "I have seen the processes")).to_be_hidden()
+            picture(page, "wizard-seen")
+    assert [entry.details["ok"] for entry in read(journal) if entry.step == "end"] == [False, True, True]

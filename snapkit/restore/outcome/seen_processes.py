@@ -58,5 +58,5 @@ def settle_unknown_jobs(
         was_accepted = JOB_UNKNOWN in session.run.accepted or session.done_since_upload(JournalStep.SEEN)
         steps = [OperatorStep(f"{text} {ACCEPTED_TOO_EARLY}" if was_accepted else text)]
     if about_seen := checked.workloads.about_seen:
-        findings.append(replace(CHECKS[JOB_UNKNOWN].finding("the jobs", about_seen, severity="note"), advice=""))
+        findings.append(replace(CHECKS[JOB_UNKNOWN].finding("operator", about_seen, severity="note"), advice=""))
     return checked.with_findings(findings, instead_of=[JOB_UNKNOWN]), steps

@@ -16,6 +16,7 @@ from tests.cli import run
 from tests.restore.sticky_site import RESUME, needs_clients, script, sticky_site
 from tests.support.agents import until, wait_for_key, wait_for_leader
 from tests.support.proxy import LaterRelease, proxy_to
+from tests.support.reports import wait_for_last_reports
 from tests.support.shells import pause
 
 pytestmark = needs_clients
@@ -143,3 +144,48 @@ def test_the_printed_commands_free_a_batch_job_that_has_finished_since_the_backu
         site.restart_agent("one")
     until(lambda: not holding())
     assert processes(site) == []
+
+
+def test_a_job_needs_its_sidecar_and_lost_quorum_needs_the_operator(site, tmp_path):
+    def task(name, script, **more):
+        task = {"Name": name, "Driver": "raw_exec", "Config": {"command": "/bin/sh", "args": ["-c", script]}}
+        return task | {"Env": {"RELEASE": name}, "Resources": {"CPU": 20, "MemoryMB": 32}} | more
+
+    def sidecar_state():
+        (alloc,) = site.client.get("/v1/job/mesh/allocations").value
+        return alloc["TaskStates"]["proxy"]["State"]
+
+    def lost_quorum(accept=()):
+        runbook = snapkit.LostQuorum(address=os.environ["NOMAD_ADDR"], work="work")
+        runbook.find_survivors(), runbook.save_state(), runbook.write_peers()
+        return " ".join(runbook.check(accept).todo)
+
+    tasks = [
+        task("main", "sleep 900; true"),
+        task("proxy", "sleep 900; true", Lifecycle={"Hook": "prestart", "Sidecar": True}),
+        task("init", "true", Lifecycle={"Hook": "prestart"}),
+        task("tidy", "true", Lifecycle={"Hook": "poststop"}),
+    ]
+    policy = {"Attempts": 1, "Interval": 3600 * 10**9, "Delay": 900 * 10**9, "Mode": "delay"}
+    group = {"Name": "g", "Tasks": tasks, "Update": {"MaxParallel": 0}, "RestartPolicy": policy}
+    site.client.put("/v1/jobs", {"Job": {"ID": "mesh", "Datacenters": ["dc1"], "TaskGroups": [group]}})
+    until(lambda: releases(site) == [("mesh", "main"), ("mesh", "proxy")] and site.current("mesh"))
+    until(lambda: sidecar_state() == "running")
+    wait_for_last_reports(site.client, tmp_path)
+    site.client.save("night.snap")
+    assert "Look for the processes of default/mesh" in lost_quorum()
+    assert ["mesh" in lost_quorum(accept) for accept in ("check.job-unknown", ())] == [False, False]
+
+    os.kill(processes(site)[1][2], signal.SIGKILL)
+    until(lambda: sidecar_state() == "pending")
+    assert "the task proxy, which is not running" in lost_quorum("check.job-unknown")
+    confirmation = snapkit.plan_restore(site.client, "night.snap").confirmation
+    options = "--journal", "restore.jsonl", "--confirm", confirmation, "--allow-changes", "--timeout", "2"
+    outcome = run("restore", "night.snap", *options)
+    assert (outcome.status, "The task proxy is not running" in " ".join(outcome.out.split())) == (1, True), outcome
+    (advice,) = re.findall(r"nomad alloc status [^`\n]*", outcome.out)
+    assert 'Task "proxy" (prestart sidecar)' in subprocess.check_output(advice, shell=True, text=True)
+
+    site.client.put(f"/v1/allocation/{advice.split()[-1]}/stop", {})
+    until(lambda: releases(site) == [("mesh", "main"), ("mesh", "proxy")])
+    assert run(*RESUME, "--restart-lost").status == 0
