@@ -44,10 +44,10 @@ class AffectedNodes:
 
     @property
     def dead(self) -> list[Node]:
-        """The nodes that are down, if the group belongs to a system job, and works on all others."""
+        """The unreachable nodes, if the group belongs to a system job, and works on all others."""
         is_lost = all(slot.works or (slot.faults and slot.faults[0].kind == Kind.NODE_LOST) for slot in self._slots)
         nodes = filter(None, map(self._history.current.get, self._missed)) if is_lost and self._runs_in_part else ()
-        return [node for node in nodes if node.is_terminal]
+        return [node for node in nodes if node.is_unresponsive]
 
     @cached_property
     def _slots(self) -> list[Slot]:
@@ -88,7 +88,7 @@ class AffectedNodes:
 
 
 def dead_nodes(outage: Outage) -> list[Node]:
-    """Return the nodes that are down, if a system job would be healthy without them."""
+    """Return the nodes that are down or disconnected, if a system job would be healthy without them."""
     faulty = {fault.group for fault in outage.now.health.faults}
     dead = [AffectedNodes(outage, group).dead for group in outage.failed_groups if group.Name in faulty]
     nodes = {node.ID: node for each in dead for node in each} if all(dead) else {}

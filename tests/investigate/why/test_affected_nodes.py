@@ -91,6 +91,23 @@ def test_a_node_that_joins_does_not_replace_a_dead_one_for_a_system_job():
     assert cluster.why().cause.reason == "the servers lost contact with node old"
 
 
+@pytest.mark.parametrize(("pool", "is_alarm"), [("gpu", False), (None, True)])
+def test_after_the_purge_only_an_unfit_node_of_the_same_pool_needs_attention(pool, is_alarm):
+    cluster = system_job("other")
+    del cluster.nodes[0], cluster.allocs[0]
+    cluster.add_node("new", {})
+    cluster.nodes[-1] |= {"NodePool": pool} if pool else {}
+    assert cluster.why().needs_attention is is_alarm
+
+
+def test_the_purge_of_a_disconnected_node_has_a_caution():
+    cluster = system_job("other")
+    die(cluster, "old")
+    cluster.nodes[0]["Status"] = "disconnected"
+    answer = cluster.why()
+    assert (answer.command, "may still run" in answer.advice) == (PURGE_OLD, True)
+
+
 def test_all_dead_nodes_are_purged():
     cluster = system_job("other", "third")
     die(cluster, "old")
