@@ -35,6 +35,10 @@ def test_only_a_job_that_was_purged_after_the_first_snapshot_is_named():
         assert "default/old" not in found.to_text(details=True)
 
 
+def test_an_old_purge_is_not_named_after_a_rollback_that_left_no_trace():
+    assert purges(*snapshots([job(), OLD], NEW)) == ["new"]
+
+
 def test_a_single_snapshot_still_shows_its_purges():
     assert purges(*snapshots([OLD])) == ["old"]
 
