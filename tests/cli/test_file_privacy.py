@@ -74,6 +74,23 @@ def test_the_warning_about_a_safety_snapshot_has_its_final_name():
 
 
 @pytest.mark.runs("always")
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no modes")
+@pytest.mark.usefixtures("friday", "share")
+@pytest.mark.parametrize("journal", [[], ["--journal", "j.jsonl"]])
+def test_a_restore_stops_if_the_default_safety_snapshot_would_be_readable(journal):
+    client = snapkit.Client.from_env()
+    with client.snapshot() as before:
+        ran = run("restore", THURSDAY, "--confirm", CONFIRM, "--timeout", 0, *journal)
+        assert (ran.status, "the mode 744" in ran.err, "--safety FILE" in ran.err) == (2, True, True)
+        with pytest.raises(snapkit.SnapshotError, match="safety="):
+            snapkit.apply_restore(
+                client, snapkit.plan_restore(client, THURSDAY), THURSDAY, journal="j", confirm=CONFIRM
+            )
+        with client.snapshot() as after:
+            assert (after.meta.index, list(Path().iterdir())) == (before.meta.index, [])
+
+
+@pytest.mark.runs("always")
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists the options of its mounts")
 @pytest.mark.parametrize(
     ("kind", "options", "expected"),
@@ -174,3 +191,27 @@ def test_the_advice_on_a_share_ends_the_warning(tmp_path):
     with pytest.warns(UserWarning, match="Mount that file system with .* or write to a private directory"):
         snapkit.unpack(THURSDAY, "out")
     assert run("unpack", THURSDAY, tmp_path / "out").err == ""
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no modes")
+@pytest.mark.filterwarnings(f"ignore:.*{WARNING}")
+@pytest.mark.usefixtures("friday", "share")
+@pytest.mark.parametrize("journal", [None, "j.jsonl"])
+def test_the_wizard_saves_on_a_share_only_if_its_journal_is_named(journal):
+    wizard = snapkit.RestoreWizard(snapkit.Client.from_env(), THURSDAY, journal=journal, timeout=0)
+    wizard.plan_button.click()
+    wizard.confirm.value = CONFIRM
+    wizard.restore_button.click()
+    assert [file.name for file in Path().glob("*.snap")] == (["j-before.snap"] if journal else [])
+    assert (wizard.outcome is None) == (journal is None)
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows has no modes")
+@pytest.mark.usefixtures("friday", "share")
+def test_a_runbook_names_the_parameter_that_chooses_a_place(monkeypatch):
+    monkeypatch.setattr("snapkit.runbooks.runbook.INCIDENTS", Path("incidents").absolute())
+    book = snapkit.RestoreCluster(address=os.environ["NOMAD_ADDR"], backup=THURSDAY, timeout=0)
+    for step in (book.start, book.connect, book.choose_backup):
+        step()
+    with pytest.raises(snapkit.SnapshotError, match=r"the mode 744.*Set `work`"):
+        book.plan()

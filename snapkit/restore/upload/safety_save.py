@@ -14,7 +14,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from snapkit._internal.file_privacy import warn_if_shared
+from snapkit._internal.file_privacy import mode_of_new_file, warn_if_shared
 from snapkit._internal.files import publish, temporary_name
 from snapkit._internal.progress import phase
 from snapkit._internal.remedies import remedy
@@ -34,6 +34,21 @@ from snapkit.snapshot import Snapshot, open_snapshot
 
 class SafetySaveError(RestoreError):
     """The current state could not be saved, or the saved file is damaged. Nothing was restored."""
+
+
+def beside_journal(journal: Path) -> Path:
+    """Return the default path of the safety snapshot."""
+    return journal.with_name(f"{journal.stem}-before.snap")
+
+
+def require_private_default(journal: Path) -> None:
+    """Raise if other users could read a safety snapshot in its default place. No other place is sure to last."""
+    if mode := mode_of_new_file(beside_journal(journal)):
+        message = (
+            f"The safety snapshot has every token, and other users could read it here, because this file system gives "
+            f"new files the mode {mode:03o}. Nothing was saved or sent."
+        )
+        raise SafetySaveError(message, str(journal.absolute().parent), remedy("choose_safety_place"))
 
 
 @phase("Recording the running allocations")
