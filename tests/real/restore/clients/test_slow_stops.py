@@ -61,7 +61,7 @@ class Lab:
             task |= {"KillTimeout": seconds * 10**9, "Resources": {"CPU": 20, "MemoryMB": 32}}
             group = {"Name": "g", "Count": 1, "Tasks": [task], "Update": {"MaxParallel": 0}}
             if name == "with-port":
-                group["Networks"] = [{"ReservedPorts": [{"Label": "http", "Value": 8080}]}]
+                group["Networks"] = [{"ReservedPorts": [{"Label": "http", "Value": 8080, "HostNetwork": "ipv4"}]}]
             self.client.put("/v1/jobs", {"Job": {"ID": name, "Datacenters": ["dc1"], "TaskGroups": [group]}})
         self.wait_for(release)
 
@@ -105,7 +105,7 @@ class Lab:
         wait_for_leader(self.server.address)
         line = recipe("restore-new-servers", "nomad acl bootstrap").strip().replace("night.snap", str(self.backup))
         path = os.pathsep.join([str(Path(binary()).parent), str(Path(sys.executable).parent), os.environ["PATH"]])
-        variables = os.environ | {"NOMAD_ADDR": self.server.address, "PATH": path}
+        variables = os.environ | {"NOMAD_ADDR": self.server.address, "PATH": path, "COLUMNS": "100"}
         done = subprocess.run(["bash", "-c", line], env=variables, capture_output=True, text=True, check=False)
         assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
         wait_for_key(self.server.address, self.token)
@@ -126,6 +126,7 @@ def released(folder, jobs, *, acls=True, writes=0):
         wait_for_key(server.address, token)
         client = Client(server.address, token=token)
         settings = {"enabled": True, "servers": [client.leader()], "max_kill_timeout": "10m"}
+        settings["host_network"] = [{"ipv4": [{"cidr": "127.0.0.1/32"}]}]  # A port could move to another address.
         with agent(folder, "client9", client=settings, acl={"enabled": acls}) as worker:
             until(lambda: [node for node in client.nodes() if node["Status"] == "ready"])
             lab = Lab(folder, server, worker, token, jobs)
