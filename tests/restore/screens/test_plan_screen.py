@@ -258,8 +258,8 @@ def test_the_screen_names_the_poststop_tasks_that_can_run_again_and_the_agents_t
     screen = rollback_screen(plan, "here", None, (), plan.jobs) if kind == "rollback" else plan_screen(plan)
     (warning,) = (line for line in screen.lines() if "poststop" in line)
     assert re.findall(r"default/(\w+)", warning) == ["collected", *["kept"] * is_new, "replaced"]
-    nodes = "one, two once more" if is_new else "one"
-    assert f"restart the Nomad agent on {nodes} if" in screen.steps[-1].text
+    agents = "agents once more" if is_new else "the Nomad agent on one"
+    assert f"restart {agents} if" in screen.steps[-1].text
     assert all("poststop" in display for display in displays(plan))
 
 
