@@ -12,7 +12,6 @@ from snapkit._internal.model.jobs import JobGroup
 from snapkit._internal.model.nodes import Node
 from snapkit.analysis.health.desired_allocations import Slot
 from snapkit.analysis.health.faults import Kind
-from snapkit.analysis.health.feasibility import Feasibility
 from snapkit.analysis.health.unrecorded_slots import all_slots
 from snapkit.investigate.why.node_history import NodeChange
 from snapkit.investigate.why.outage import Outage
@@ -44,10 +43,11 @@ class AffectedNodes:
 
     @property
     def dead(self) -> list[Node]:
-        """The unreachable nodes, if the group belongs to a system job, and works on all others."""
+        """The nodes that are down, if the group belongs to a system job, and works on all others."""
         is_lost = all(slot.works or (slot.faults and slot.faults[0].kind == Kind.NODE_LOST) for slot in self._slots)
         nodes = filter(None, map(self._history.current.get, self._missed)) if is_lost and self._runs_in_part else ()
-        return [node for node in nodes if node.is_unresponsive]
+        # Nomad keeps the allocations of a disconnected node, also after a purge.
+        return [node for node in nodes if node.is_terminal]
 
     @cached_property
     def _slots(self) -> list[Slot]:
@@ -61,18 +61,15 @@ class AffectedNodes:
     @cached_property
     def _missed(self) -> set[str]:
         """The IDs of the nodes on which a system job lacks a working allocation of its current version."""
-        cluster = self._outage.cluster
+        placement = self._outage.cluster.placement
         placed = {slot.alloc.NodeID: slot for slot in self._slots if slot.alloc is not None}
         if not placed:
             return self._outage.nodes_of(self._group)
         missed = {node_id for node_id, slot in placed.items() if not slot.works}
         served = {node_id for node_id, slot in placed.items() if slot.alloc and slot.alloc.version == self._job.version}
         missed |= {node.ID for slot in self._slots for node in slot.lost_nodes}
-        feasibility = Feasibility(cluster, self._job, self._group)
-        for node in cluster.nodes.values():
-            if node.is_ready and node.ID not in served and next(feasibility.unmet(node), None) is None:
-                missed.add(node.ID)
-        return missed
+        due = placement.feasible_nodes(self._job, self._group, without=served) & placement.index.ready
+        return missed | {node.ID for node in placement.index.nodes(due)}
 
     @cached_property
     def _scope(self) -> set[str] | None:
@@ -88,7 +85,7 @@ class AffectedNodes:
 
 
 def dead_nodes(outage: Outage) -> list[Node]:
-    """Return the nodes that are down or disconnected, if a system job would be healthy without them."""
+    """Return the nodes that are down, if a system job would be healthy without them."""
     faulty = {fault.group for fault in outage.now.health.faults}
     dead = [AffectedNodes(outage, group).dead for group in outage.failed_groups if group.Name in faulty]
     nodes = {node.ID: node for each in dead for node in each} if all(dead) else {}

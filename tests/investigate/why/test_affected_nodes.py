@@ -100,12 +100,11 @@ def test_after_the_purge_only_an_unfit_node_of_the_same_pool_needs_attention(poo
     assert cluster.why().needs_attention is is_alarm
 
 
-def test_the_purge_of_a_disconnected_node_has_a_caution():
+def test_a_disconnected_node_is_not_purged():
     cluster = system_job("other")
     die(cluster, "old")
     cluster.nodes[0]["Status"] = "disconnected"
-    answer = cluster.why()
-    assert (answer.command, "may still run" in answer.advice) == (PURGE_OLD, True)
+    assert cluster.why().command == "nomad node status -verbose old"
 
 
 def test_all_dead_nodes_are_purged():

@@ -118,12 +118,14 @@ def test_the_named_services_stay_down(each_release, tmp_path):
         placed = {a["JobID"] for a in get("/v1/allocations") if (a["NodeName"], a["TaskGroup"]) == ("spare", "app")}
         client.save(tmp_path / "after.snap")
 
-        # The system job misses the node, until the next step of `why` has removed it.
+        # The system job misses the node. The next step of `why` ends that, unless the node may still reconnect.
         answer = snapkit.why("everywhere", tmp_path / "after.snap")
         assert (answer.works, answer.cause.object) == (False, f"node {DOOMED}")
+        is_down = any(node["Status"] == "down" for node in get("/v1/nodes"))
         paste(SimpleNamespace(address=server.address, token=""), answer.command)
-        client.save(tmp_path / "purged.snap")
-        assert not snapkit.why("everywhere", tmp_path / "after.snap", tmp_path / "purged.snap").needs_attention
+        client.save(tmp_path / "last.snap")
+        assert len(get("/v1/nodes")) == (1 if is_down else 2)
+        assert snapkit.why("everywhere", tmp_path / "after.snap", tmp_path / "last.snap").needs_attention is not is_down
 
     rows = snapkit.start_obstacles(tmp_path / "before.snap", node_loss=True).loc["default"]
     reasons = rows.query("Group == 'app'").drop("port-holder").Why
