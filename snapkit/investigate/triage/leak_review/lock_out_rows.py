@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from snapkit.analysis.access.rotation import delete_command, remove_prepublished_command, rotate_key_command
+from snapkit.investigate.triage.leak_review.replace_allocations import replace_commands
 from snapkit.snapshot import Snapshot
 
 TOKEN_FILE = "incident-token.txt"
@@ -125,8 +126,8 @@ _END_IDENTITIES = RotationStep(
     "Rotate the root key, and remove each prepublished key, which would become active later. A copy of an identity "
     "works until its allocation ends, even after a new root key and a restart in place. So reschedule each service "
     "and system job, once its deployment has ended. Let batch and sysbatch jobs finish: a stop repeats or abandons "
-    "their work.",
-    forms=('nomad job restart -yes -on-error=fail -reschedule -namespace="${NAMESPACE:?}" "${JOB:?}"',),
+    "their work. If the block is interrupted, run `nomad job eval`, and let the job recover before you repeat it.",
+    forms=(replace_commands(),),
 )
 _RECOVER_TOKENS = RotationStep(
     "Recover the tokens that are needed",
