@@ -73,6 +73,7 @@ def close(monkeypatch, name):
         pytest.param((3,), {}, True, id="the same servers"),
         pytest.param((3,), CLONE, True, id="rebuilt servers"),
         pytest.param((4, 3, 2, 1), CLONE, True, id="rebuilt servers that overlapped"),
+        pytest.param((2, 1), STAGING, True, id="rebuilt without a backup"),
     ],
 )
 def test_a_subdirectory_is_newer_unless_it_is_of_another_cluster(top, days_ago, options, is_newer):
@@ -80,6 +81,13 @@ def test_a_subdirectory_is_newer_unless_it_is_of_another_cluster(top, days_ago, 
     save(f"{top}/more", *days_ago, hours=1, **options)
     ran = run("triage", f"{top}/")
     assert (ran.status, f"{top}/more/" in ran.out + ran.err) == (2 if is_newer else 0, True)
+
+
+@pytest.mark.parametrize(("options", "advice"), [(CLONE, "To read all, pass"), (STAGING, "specify their directory")])
+def test_the_advice_joins_newer_servers_only_if_they_have_the_cluster_id(options, advice):
+    save("d", 6, 5)
+    newest = save("d/new", 3, 2, **options)
+    assert re.search(f"Not read: {newest}. It is newer .*{advice}", run("timeline", "d").err)
 
 
 def test_each_reader_takes_the_top_beside_another_cluster():

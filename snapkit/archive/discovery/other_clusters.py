@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from datetime import timedelta
+from functools import cache, cached_property
 
 import msgpack
 
@@ -30,25 +31,37 @@ class OtherClusters:
         servers = frozenset[str]().union(*(backup.servers for backup in self._own))
         #: The unread backups that share no server with those that are read
         self.strangers = [each for each in unread if servers and each.servers and each.servers.isdisjoint(servers)]
-        self._verdicts: dict[frozenset[str], bool] = {}
-        self._own_id: str | None = None
+        self._related = cache(self._find_related)
+        self._is_other = cache(self._judge)
 
     def __contains__(self, backup: ListedBackup) -> bool:
         """Whether a backup is known to be of another cluster. If the times don't show that, this reads two files."""
-        if backup.servers not in self._verdicts:
-            related = sorted((each for each in self.strangers if each.servers & backup.servers), key=lambda b: b.time)
-            is_stranger = any(each.servers == backup.servers for each in related)
-            self._verdicts[backup.servers] = is_stranger and (self._ran_alongside(related) or self._differs(related))
-        return self._verdicts[backup.servers]
+        return self._is_other(backup.servers)
 
-    def _ran_alongside(self, backups: Sequence[ListedBackup]) -> bool:
+    def can_ignore(self, backup: ListedBackup) -> bool:
+        """Whether it is of another cluster, and not of one that has taken over, as after a rebuild without a backup."""
+        if not (related := self._related(backup.servers)):
+            return False
+        last = self._own[-1].time
+        has_taken_over = related[0].time > last and related[-1].time > last + _MAX_LEAD
+        return not has_taken_over and backup in self
+
+    def _find_related(self, servers: frozenset[str]) -> list[ListedBackup]:
+        """Return the backups that share one of a stranger's servers, the oldest first. Empty for other servers."""
+        related = [each for each in self.strangers if each.servers & servers]
+        return sorted(related, key=lambda each: each.time) if any(each.servers == servers for each in related) else []
+
+    def _judge(self, servers: frozenset[str]) -> bool:
+        if not (related := self._related(servers)):
+            return False
         first, last = self._own[0].time, self._own[-1].time
-        return backups[0].time < last and first < backups[-1].time <= last + _MAX_LEAD
+        if related[0].time < last and first < related[-1].time <= last + _MAX_LEAD:  # They ran alongside.
+            return True
+        return bool(self._own_id) and _cluster_id(related) not in ("", self._own_id)
 
-    def _differs(self, backups: Sequence[ListedBackup]) -> bool:
-        if self._own_id is None:
-            self._own_id = _cluster_id(self._own)
-        return bool(self._own_id) and _cluster_id(backups) not in ("", self._own_id)
+    @cached_property
+    def _own_id(self) -> str:
+        return _cluster_id(self._own)
 
 
 def _cluster_id(backups: Sequence[ListedBackup]) -> str:
