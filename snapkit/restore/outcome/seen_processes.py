@@ -26,10 +26,11 @@ def record_seen(session: RestoreSession) -> set[str]:
     run = session.run
     seen = {each for line in session.done_since_upload(JournalStep.SEEN) for each in line.details["allocations"]}
     outcomes = session.done_since_upload(JournalStep.END)
-    if JOB_UNKNOWN not in run.accepts or not outcomes:
+    has_uploaded = any(entry.step == session.steps.upload for entry in run.journal.entries[run.earlier_entries :])
+    if JOB_UNKNOWN not in run.accepts or has_uploaded:
         return seen
-    asked = outcomes[-1].details.get("to_look_for")
-    if asked is None:  # Up to version 0.20, an outcome did not record them.
+    asked = outcomes[-1].details.get("to_look_for") if outcomes else None
+    if asked is None:  # The restore was interrupted before its outcome, or that is from version 0.20 or older.
         asked = [each.ID for each in list_allocations(run.find_client()) if each.is_live]
     if new := sorted(set(asked) - seen):
         run.journal.write(JournalStep.SEEN, "done", allocations=new)

@@ -49,6 +49,7 @@ class RestoreRun:
             message = "The file is not a restore journal."
             raise ChainError(message, str(journal.path), "Specify another file.") from error
         self.journal = journal
+        self.earlier_entries = len(journal.entries)  # how many were written before this call
         self.wants_rollback = False
         self.accepts: Collection[str] = ()  # the IDs of the checks whose errors a resume accepts too
         self._given_keystore = options.keystore
