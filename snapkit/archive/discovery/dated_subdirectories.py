@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
+from snapkit._internal.files import path_is_dir
 from snapkit._internal.source_notes import mark_read
 from snapkit.archive.backup_name_patterns import shape_of
 from snapkit.archive.discovery.backups_in_prefixes import prefixes_below, search_prefixes
@@ -48,7 +49,7 @@ def _search_disk(directory: str) -> tuple[Iterable[str], list[str]]:
     files = contents.snapshots
     if contents.unsearched:
         files += search_below(directory, only_names=True).snapshots
-    files = [file for file in files if not Path(file).is_dir()]
+    files = [file for file in files if not path_is_dir(file)]
     paths = (*files, *contents.doubtful, *contents.unsearched)
     return sorted({str(Path(directory, _first_folder(path, directory))) for path in paths}), files
 

@@ -2,45 +2,22 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 
 import snapkit
-from snapkit._internal.raftlog.entries import COMMAND, NOOP, Entries, Entry
 from snapkit._internal.raftlog.requests import REQUESTS
-from snapkit._internal.schema.codec import pack
 from snapkit._internal.schema.types import BY_TABLE
 from snapkit.analysis.actions import Series
 from snapkit.analysis.actions.ledger import ledger
-from snapkit.analysis.log import Log
 from snapkit.diff.action_screen import ActionScreen
 from snapkit.diff.compare import compare_objects
-from tests.investigate.triage.builders import NEXT_3_AM, job, periodic, put, secret_of, snapshots
-from tests.support import samples
+from tests.analysis.actions.made_logs import BY_CI, BYTES, log_after, opened
+from tests.investigate.triage.builders import NEXT_3_AM, job, periodic, put
 
 pytestmark = pytest.mark.filterwarnings("ignore:Entries .* are missing")
 
-BYTES = {request.name: request.byte for request in REQUESTS} | {"Unknown": 99}
-BY_CI = {"AuthToken": secret_of("ci"), "Region": "global"}
 REPLICATED = {"Region": ""}
 DAY = 24 * 3600
-
-
-def log_after(first, requests, *later):
-    """Return a log that continues a snapshot with some requests, up to the later snapshots. None is a gap."""
-    entries = []
-    for index, request in enumerate(requests, first.meta.index + 1):
-        if request is not None:
-            name, body = request
-            entries.append(Entry(index, 2, COMMAND, bytes([BYTES[name]]) + pack(body), samples.NANOSECONDS + index))
-    rest = range(entries[-1].index + 1, later[-1].meta.index + 1) if later else ()
-    entries += [Entry(index, 2, NOOP, b"", None) for index in rest]
-    return Log(Entries(Path("raft.db"), tuple(entries)), [first, *later])
-
-
-def opened(*steps):
-    return [snapkit.open(each) for each in snapshots(*steps)]
 
 
 def example_body(name):

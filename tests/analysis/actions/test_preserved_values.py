@@ -13,7 +13,7 @@ from snapkit.analysis.actions.ledger import ledger
 from snapkit.errors import SnapshotError
 from snapkit.restore.objects.object_files import write_files
 from snapkit.restore.objects.older_states import open_from_log
-from tests.analysis.actions.test_logged_writes import BY_CI, log_after, opened
+from tests.analysis.actions.made_logs import BY_CI, log_after, opened
 from tests.investigate.triage.builders import job
 
 pytestmark = pytest.mark.filterwarnings("ignore:Entries .* are missing")

@@ -60,6 +60,6 @@ def test_the_list_the_notebook_and_the_manual_have_the_same_commands():
     assert "job restart" not in how
     assert replace_commands() in how
     _, in_notebook = plain_commands("lost-token")["Check the lock-out"]
-    assert in_notebook.replace('NOMAD_ADDR="${ADDRESS:?}" ', "").strip() == replace_commands()
+    assert in_notebook.replace(' -address="${ADDRESS:?}"', "").strip() == replace_commands()
     assert GOSSIP_COMMANDS in how
     assert GOSSIP_COMMANDS in (ROOT / "docs/lock-out.md").read_text(encoding="utf-8")

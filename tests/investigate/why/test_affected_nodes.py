@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.investigate.why.cluster import EXIT, Cluster, blocked
-from tests.investigate.why.test_late_nodes import CLOSE, DRAIN, LOSS, leave, requires
+from tests.investigate.why.node_events import CLOSE, DRAIN, LOSS, leave, requires
 
 PURGE_OLD = "nomad operator api -X PUT /v1/node/old/purge </dev/null"
 

@@ -7,34 +7,11 @@ from pathlib import Path
 import pytest
 
 import snapkit
-from tests.investigate.why.cluster import MOUNTS, SECOND, Cluster, at, blocked
-from tests.support.forge import go_time
+from tests.investigate.why.cluster import MOUNTS, Cluster, at, blocked
+from tests.investigate.why.node_events import CLOSE, DRAIN, LOSS, leave, requires
 
 NOON = Path(__file__).parents[2] / "analysis" / "health" / "tuesday-noon.snap"
-UNIX_EPOCH = 62_135_596_800  # in seconds since year 1
-INELIGIBLE = {"SchedulingEligibility": "ineligible"}
-CLOSE = "Node marked as ineligible for scheduling", INELIGIBLE
-DRAIN = "Node drain strategy set", INELIGIBLE | {"DrainStrategy": {"Deadline": 1}}
-LOSS = "Node heartbeat missed", {"Status": "down"}
 each_evacuation = pytest.mark.parametrize("event", [DRAIN, LOSS], ids=["drain", "loss"])
-
-
-def requires(attribute, value):
-    return [{"LTarget": f"${{{attribute}}}", "Operand": "=", "RTarget": value}]
-
-
-def leave(cluster, event):
-    """Make the node `old` unavailable."""
-    message, fields = event
-    cluster.write()
-    node = cluster.nodes[0]
-    node |= fields | {"ModifyIndex": cluster.index}
-    entry = {
-        "Message": message,
-        "CreateIndex": cluster.index,
-        "Timestamp": go_time(UNIX_EPOCH + at(cluster.index) // SECOND),
-    }
-    node.setdefault("Events", []).append(entry)
 
 
 def wait(cluster):

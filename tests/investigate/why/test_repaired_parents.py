@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.investigate.why.cluster import EXIT, Cluster, at
-from tests.investigate.why.test_late_nodes import requires
+from tests.investigate.why.node_events import requires
 
 PERIODIC = {"Periodic": {"Enabled": True, "SpecType": "cron", "Spec": "@yearly"}}
 PARAMETERIZED = {"ParameterizedJob": {"Payload": "optional"}}

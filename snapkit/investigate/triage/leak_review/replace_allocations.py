@@ -41,7 +41,7 @@ replace_allocations() (
     said=$state
     sleep 1
   done
-  echo "$job: gave up $state. Find the cause with nomad job status before you go on." >&2
+  echo "$job: gave up $state. Find the cause in the status of the job before you go on." >&2
   exit 1
 )"""  # noqa: E501
 

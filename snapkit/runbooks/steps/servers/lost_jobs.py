@@ -48,7 +48,7 @@ def has_seen_processes(accept: object) -> bool:
     """Return whether the parameter `accept` has the only check that these runbooks can accept."""
     checks = as_list(accept)
     if others := [check for check in checks if check != JOB_UNKNOWN]:
-        advice = f"Set `accept` to {JOB_UNKNOWN}, or leave it empty."
+        advice = f"Set `accept` to {JOB_UNKNOWN}, or leave it empty, and run all cells again."
         raise SnapshotError(f"This runbook has no check {others[0]!r:.60} to accept.", "", advice)
     return bool(checks)
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import snapkit
 from snapkit import Client
-from tests.real.investigate.why.test_next_step import paste
+from tests.real.investigate.why.pasting import paste
 from tests.support.agents import agent, release, servers, until
 
 DOOMED = "doomed"

@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-import os
-import pty
-import shlex
-import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 
 import snapkit
-from tests.cli import environment
-from tests.investigate.why.pasts import NAMESPACE, OUTAGES, PATIENCE, Job, World
+from tests.investigate.why.pasts import NAMESPACE, OUTAGES, Job, World
 from tests.investigate.why.stage_workarounds import Week, staged_week
+from tests.real.investigate.why.pasting import paste
 from tests.support import agents
-from tests.support.shells import STRICTEST
 
 
 @pytest.fixture
@@ -31,22 +25,6 @@ def world(tmp_path):
         world.request("PUT", f"namespace/{NAMESPACE}", {"Name": NAMESPACE})
         agents.wait_for_key(server.address, token)
         yield world
-
-
-def paste(world, command):
-    """Run a command on a terminal, and confirm its prompt with the cluster's address."""
-    programs = f'nomad() {{ {shlex.quote(agents.binary())} "$@"; }}\n'
-    programs += f'snapkit() {{ {shlex.quote(sys.executable)} -m snapkit "$@"; }}\n'
-    variables = environment(NOMAD_ADDR=world.address, NOMAD_TOKEN=world.token)
-    keyboard, terminal = pty.openpty()
-    try:
-        os.write(keyboard, f"{world.address}\n".encode())
-        shell = [STRICTEST, "-c", programs + command]
-        done = subprocess.run(shell, env=variables, stdin=terminal, capture_output=True, timeout=PATIENCE, check=False)
-    finally:
-        os.close(keyboard)
-        os.close(terminal)
-    assert done.returncode == 0, (command, done.stdout, done.stderr)
 
 
 def staged(world, jobs, pool):
