@@ -176,5 +176,7 @@ def test_no_cluster_is_chosen_among_subdirectories(top, options):
 def test_an_output_does_not_replace_a_backup_in_a_subdirectory():
     file = save("d/2026-11", 5, 4)
     shutil.copy(file, "before")
-    assert run("report", "d", "-o", file, "--overwrite").status == 2
-    assert Path(file).read_bytes() == Path("before").read_bytes()
+    save("d/2026-12", 3)
+    for command in (["report", "d", "-o", file], ["redact", "d", file], ["diff", "d", "-o", file]):
+        assert run(*command, "--overwrite").status == 2
+        assert Path(file).read_bytes() == Path("before").read_bytes()

@@ -95,6 +95,7 @@ def test_unknown_jobs_keep_a_restore_open_until_the_operator_accepts_them(silent
     assert not_seen_running(Path("j")), "The next restore must not take them for running."
 
 
+@pytest.mark.runs("always")
 def test_an_acceptance_covers_only_the_allocations_of_the_previous_outcome(silent):
     ran = restore(CONFIRM, *ACCEPT)
     assert (ran.status, "An earlier acceptance" in ran.out) == (1, True), ran
@@ -105,6 +106,14 @@ def test_an_acceptance_covers_only_the_allocations_of_the_previous_outcome(silen
         outcome = json.loads(run(*RESUME, *options).out)
         assert ["shop/web on the nodes" in step["Text"] for step in outcome["NextSteps"]] == [True]
     assert run(*RESUME, *ACCEPT).status == 0
+
+
+@pytest.mark.runs("always")
+def test_an_acceptance_in_the_call_of_a_rollback_covers_nothing(silent):
+    silent.put("/v1/namespace/newer", {"Name": "newer"})
+    restore(CONFIRM)
+    ran = run("restore", "--rollback", "j", "--confirm", CONFIRM, "--timeout", "0", *ACCEPT)
+    assert (ran.status, "An earlier acceptance" in " ".join(ran.out.split())) == (1, True), ran
 
 
 def running(client, job):

@@ -143,6 +143,7 @@ def test_the_work_directory_remembers_whose_processes_were_seen(hiding, cluster)
     assert hiding.check("check.job-unknown").status == "warning"
 
 
+@pytest.mark.runs("always")
 def test_an_acceptance_in_advance_counts_neither_in_the_step_nor_in_the_summary(hiding):
     (task,) = hiding.check("check.job-unknown").todo
     hiding.add_servers()

@@ -86,6 +86,7 @@ def test_a_later_snapshot_has_the_values():
     assert values(log) == [(6, 300)]
 
 
+@pytest.mark.runs("always")
 def test_a_recovery_leaves_unknown_values_to_the_operator(tmp_path):
     [first] = opened([])
     log = log_after(first, [None, run(web(1, 20), counts=True)])

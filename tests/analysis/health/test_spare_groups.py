@@ -73,6 +73,7 @@ def test_why_names_the_constraint_because_it_may_be_a_typo():
         (for_arch("arm", "arm64", {"LTarget": "${attr.consul.version}", "Operand": "semver", "RTarget": ">= 1"}), {}),
     ],
 )
+@pytest.mark.runs("always")
 def test_a_group_that_does_not_run_on_the_node_of_its_kind_needs_attention(arm, node):
     label, why = judged(jobs=[two_groups(arm)], nodes=[AMD, ARM | node])
     assert (label, why.partition(":")[0]) == ("degraded", "1 of 2 running; group arm")

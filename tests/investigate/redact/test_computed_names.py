@@ -72,6 +72,7 @@ def test_a_short_or_plain_value_is_replaced_too(text, value, profile, tmp_path):
     assert text not in found.to_csv()
 
 
+@pytest.mark.runs("always")
 def test_a_short_value_stays_in_unrelated_text(tmp_path):
     redacted(snapshot("hook-${PW}", "hook-main"), tmp_path)
     with snapkit.open(tmp_path / "copy.snap") as copy:

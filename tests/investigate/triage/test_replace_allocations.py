@@ -46,6 +46,7 @@ def test_each_replacement_follows_the_end_of_the_old_allocation(folder, shell):
 
 
 @each_shell
+@pytest.mark.runs("always")
 def test_no_paste_goes_past_a_replacement_that_does_not_start(folder, shell):
     for stops in (["stop aaa"], []):
         done, calls = calls_of(folder, shell, "pending")

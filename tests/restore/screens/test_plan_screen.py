@@ -247,6 +247,7 @@ def test_a_step_that_is_over_is_shown_as_done():
 
 
 @pytest.mark.parametrize("kind", ["restore", "new servers", "rollback"])
+@pytest.mark.runs("always")
 def test_the_screen_names_the_poststop_tasks_that_can_run_again_and_the_agents_to_restart(kind):
     replaced, collected, kept, added = (job(name, poststop=True) for name in ("replaced", "collected", "kept", "added"))
     plain = job("plain")
